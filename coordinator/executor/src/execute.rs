@@ -2,25 +2,31 @@
 //!
 //! 1. opens a block for a statement with triggers or foreign keys, unless there is one;
 //! 2. runs it, by the point path or a plan, between its BEFORE triggers and [`end_statement`];
-//! 3. undoes it and starts again if it met a stale partition map or a conflicting schema change;
+//! 3. undoes it (`start`) and runs it again if it met a row that another transaction has changed
+//!    (`attempt`), a stale partition map or a conflicting schema change;
 //! 4. ends its own block, and redacts the error.
 //!
 //! Utility statements go back to the dispatcher, through `StatementRunner`. A future is as large as
 //! its largest branch, and boxing one copies it. So the branches of short statements are awaited in
 //! place, and all others are boxed.
 
+pub(crate) mod attempt;
+mod start;
+
 use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
+use common::sqlstate::SqlState;
 use compiler::bound::BoundStatement;
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use schema::isolation::concurrent_change;
 use syntax::statement::Statement;
-use txn::deferred::DeferredMark;
-use txn::transaction::Mark;
 
+use self::attempt::{Attempt, AttemptScope};
+use self::start::{Locks, StatementStart};
 use crate::constraints::foreign_keys;
 use crate::locks::for_update;
 use crate::point::PointPlan;
@@ -34,8 +40,15 @@ use crate::session::definer::prepare_again;
 use crate::stale_map::{self, Routed};
 use crate::triggers::Written;
 use crate::usage::sampling::SampledCall;
-use crate::write::{insert, instead_of, modifying_ctes, rules, update_delete};
+use crate::write::update_delete::Change;
+use crate::write::{insert, instead_of, modifying_ctes, rules};
 use crate::{cursors, explain, transaction_control, triggers};
+
+/// How often a statement follows rows that others change before it gives up.
+const ATTEMPTS_MAX: u32 = 100;
+/// So many attempts end at their first changed row. A statement that locks its rows one by one gets
+/// only one row further that way.
+const SHORT_ATTEMPTS: u32 = 3;
 
 /// Who runs a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,6 +70,7 @@ pub async fn execute(
         return Err(Report::clone(denied));
     }
     require_own_writes(session, prepared, origin)?;
+    cursors::statements::check(session, prepared)?;
     let call = crate::usage::ShapeCall::begin(session, prepared);
     let sampled = session.is_sampled.then(SampledCall::begin);
     let mut statement = Running::new(session, Arc::clone(prepared), parameters, origin);
@@ -64,14 +78,12 @@ pub async fn execute(
     if let Some(sampled) = sampled {
         sampled.end(&statement.prepared, &statement.parameters);
     }
-    if let Some(block) = &statement.block {
-        if result.is_err() {
-            session.statement.row_events.clear();
-        }
-        if block.is_own {
-            let ended = Box::pin(transaction_control::end_implicit(session, result.is_ok())).await;
-            result = result.and_then(|result| ended.map(|()| result));
-        }
+    if result.is_err() && statement.prepared.has_consequences {
+        session.statement.row_events.clear();
+    }
+    if statement.owns_block {
+        let ended = Box::pin(transaction_control::end_implicit(session, result.is_ok())).await;
+        result = result.and_then(|result| ended.map(|()| result));
     }
     if let Some(call) = call {
         result = result.map(|result| call.end(result));
@@ -84,21 +96,9 @@ struct Running {
     prepared: Arc<Prepared>,
     parameters: Vec<Datum>,
     origin: Origin,
-    /// The transaction's writes before the statement.
-    before: Mark,
-    /// How many schema changes and notices there were before it.
-    schema_changes: usize,
-    notices: usize,
-    /// `None` while the statement has neither triggers nor foreign keys.
-    block: Option<Block>,
-}
-
-/// The transaction block of a statement with triggers or foreign keys.
-struct Block {
-    /// It was opened for this statement, and ends with it.
-    is_own: bool,
-    /// Its deferred checks before the statement.
-    deferred: DeferredMark,
+    start: StatementStart,
+    /// Whether the transaction block was opened for this statement, and ends with it.
+    owns_block: bool,
 }
 
 impl Running {
@@ -108,57 +108,37 @@ impl Running {
         parameters: Vec<Datum>,
         origin: Origin,
     ) -> Self {
-        let block = Block::for_statement(session, &prepared);
-        Self {
-            prepared,
-            parameters,
-            origin,
-            before: session.transaction.mark(),
-            schema_changes: session.schema_changes.as_ref().map_or(0, |changes| changes.len()),
-            notices: session.notices.len(),
-            block,
-        }
+        let owns_block = prepared.has_consequences && session.open_block(true);
+        let start = StatementStart::new(session, &prepared);
+        Self { prepared, parameters, origin, start, owns_block }
     }
 
-    async fn attempt_in_block(
+    /// Undoes a void attempt and makes further ones, until one stands.
+    async fn run_again(
         &self,
         session: &mut SessionState,
+        mut result: Result<StatementResult, Report>,
     ) -> Result<StatementResult, Report> {
-        session.statement.row_events.clear();
-        session.statement.found_keys.clear();
-        let written = match self.prepared.has_triggers {
-            true => {
-                Box::pin(triggers::before_statement(session, &self.prepared.bound.statement))
-                    .await?
+        for attempts in 1..ATTEMPTS_MAX {
+            let may_repeat = !session.transaction.is_failed()
+                && result.as_ref().err().is_none_or(may_follow_from_void_attempt);
+            if !session.statement.attempt.is_void || !may_repeat {
+                return result;
             }
-            false => {
-                session.statement.assigned.clear();
-                Vec::new()
-            }
-        };
-        // Only the check of one new row looks into the transaction's write buffer.
-        let insert = self.prepared.point.as_ref().filter(|it| matches!(it, PointPlan::Insert(_)));
-        let origin = if insert.is_some() { self.origin } else { Origin::Nested };
-        let is_own = self.block.as_ref().is_some_and(|block| block.is_own);
-        let result = execute_in(session, &self.prepared, &self.parameters, origin, is_own).await?;
-        if let Some(target) = insert.and_then(PointPlan::target) {
-            if foreign_keys::new_row::check(session, &self.prepared, target).await? {
-                return Ok(result);
-            }
-            session.flush().await?;
+            self.start.restore(session, Locks::Keep).await?;
+            let attempt = &mut session.statement.attempt;
+            attempt.is_void = false;
+            attempt.goes_on = attempts >= SHORT_ATTEMPTS && self.prepared.bound.calls_routines;
+            result = run(session, &self.prepared, &self.parameters, self.origin).await;
         }
-        end_statement(session, &written).await?;
-        Ok(result)
+        if session.statement.attempt.is_void { Err(concurrent_change(false)) } else { result }
     }
 }
 
-impl Block {
-    fn for_statement(session: &mut SessionState, prepared: &Prepared) -> Option<Self> {
-        prepared.has_consequences.then(|| Self {
-            is_own: session.open_block(true),
-            deferred: session.transaction.deferred_mark(),
-        })
-    }
+/// Whether an error ends a void attempt, or may come from the rows that this has left out.
+fn may_follow_from_void_attempt(error: &Report) -> bool {
+    let is_of_rows = matches!(&error.sqlstate.as_str()[..2], "21" | "22" | "23" | "27" | "44");
+    !error.retryable && (is_of_rows || error.sqlstate == SqlState::SERIALIZATION_FAILURE)
 }
 
 impl Routed for Running {
@@ -169,32 +149,68 @@ impl Routed for Running {
     }
 
     async fn attempt(&mut self, session: &mut SessionState) -> Result<StatementResult, Report> {
-        if self.block.is_some() {
-            return self.attempt_in_block(session).await;
+        let first = Attempt { owns_block: self.owns_block, ..Attempt::default() };
+        let outer = std::mem::replace(&mut session.statement.attempt, first);
+        let mut result = run(session, &self.prepared, &self.parameters, self.origin).await;
+        if session.statement.attempt.is_void {
+            result = Box::pin(self.run_again(session, result)).await;
         }
-        let result = execute_once(session, &self.prepared, &self.parameters, self.origin).await?;
-        begun(result).await
+        self.owns_block = std::mem::replace(&mut session.statement.attempt, outer).owns_block;
+        result
     }
 
-    async fn reroute(&mut self, session: &mut SessionState, _: Report) -> Result<(), Report> {
+    async fn reroute(&mut self, session: &mut SessionState, refusal: Report) -> Result<(), Report> {
+        // A statement of one of its functions has failed, and has taken the block's work with it.
+        if session.transaction.is_failed() {
+            return Err(refusal);
+        }
         // One worker may have carried out its part where another refused.
-        session.transaction.undo(&self.before).await?;
-        if let Some(changes) = &session.schema_changes {
-            changes.back_to(self.schema_changes).await?;
-        }
-        session.notices.truncate(self.notices);
-        if let Some(block) = &self.block {
-            session.transaction.forget_deferred(&block.deferred);
-        }
+        self.start.restore(session, Locks::Release).await?;
         self.prepared = prepare_again(session, &self.prepared)?;
         require_own_writes(session, &self.prepared, self.origin)?;
-        if self.block.is_none() {
-            // The newer schema may have given its table a trigger or a foreign key.
-            self.block = Block::for_statement(session, &self.prepared);
-            self.before = session.transaction.mark();
-        }
+        // The newer schema may have given its table a trigger or a foreign key.
+        self.owns_block |= self.prepared.has_consequences && session.open_block(true);
+        self.start = StatementStart::new(session, &self.prepared);
         Ok(())
     }
+}
+
+/// One attempt at a statement, with its triggers and constraints.
+async fn run(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: &[Datum],
+    origin: Origin,
+) -> Result<StatementResult, Report> {
+    let scope = AttemptScope::begin(session, prepared).await?;
+    if !prepared.has_consequences {
+        let result = execute_once(session, prepared, parameters, origin).await?;
+        scope.end(session)?;
+        return begun(result).await;
+    }
+    session.statement.row_events.clear();
+    session.statement.found_keys.clear();
+    let written = match prepared.has_triggers {
+        true => Box::pin(triggers::before_statement(session, &prepared.bound.statement)).await?,
+        false => {
+            session.statement.assigned.clear();
+            Vec::new()
+        }
+    };
+    // Only the check of one new row looks into the transaction's write buffer.
+    let insert = prepared.point.as_ref().filter(|it| matches!(it, PointPlan::Insert(_)));
+    let origin = if insert.is_some() { origin } else { Origin::Nested };
+    let is_own = session.statement.attempt.owns_block;
+    let result = execute_in(session, prepared, parameters, origin, is_own).await?;
+    scope.end(session)?;
+    if let Some(target) = insert.and_then(PointPlan::target) {
+        if foreign_keys::new_row::check(session, prepared, target).await? {
+            return Ok(result);
+        }
+        session.flush().await?;
+    }
+    end_statement(session, &written).await?;
+    Ok(result)
 }
 
 /// Checks the constraints and fires the AFTER triggers of a statement that has written its rows.
@@ -250,14 +266,18 @@ pub(crate) fn execute_inside_with<'a>(
 }
 
 /// One attempt at a step of a statement, with its triggers and constraints. It is the whole
-/// statement that starts again after a stale partition map.
+/// statement that runs again.
 pub(crate) fn execute_step(
     session: &mut SessionState,
     step: Arc<Prepared>,
     parameters: Vec<Datum>,
 ) -> BoxFuture<'_, Result<StatementResult, Report>> {
     Box::pin(async move {
-        Running::new(session, step, parameters, Origin::Nested).attempt(session).await
+        let Attempt { snapshot, watch, .. } = session.statement.attempt.clone();
+        let result = run(session, &step, &parameters, Origin::Nested).await;
+        session.statement.attempt.snapshot = snapshot;
+        session.statement.attempt.watch = watch;
+        result
     })
 }
 
@@ -279,7 +299,6 @@ async fn execute_in(
     origin: Origin,
     is_own_block: bool,
 ) -> Result<StatementResult, Report> {
-    cursors::statements::check(session, prepared)?;
     session.statement.stamp = prepared.bound.stamps_rows.then(|| session.transaction_stamp());
     // Only the point path looks into the transaction's write buffer.
     let locks_by_plan = !prepared.bound.locking.is_empty()
@@ -355,10 +374,12 @@ pub(crate) async fn execute_by_plan(
             Box::pin(insert::execute(session, prepared, bound, parameters)).await
         }
         BoundStatement::Update(bound) => {
-            Box::pin(update_delete::update(session, prepared, bound, parameters)).await
+            let change = Change::update(session, prepared, bound)?;
+            Box::pin(change.run(session, prepared, parameters)).await
         }
         BoundStatement::Delete(bound) => {
-            Box::pin(update_delete::delete(session, prepared, bound, parameters)).await
+            let change = Change::delete(session, prepared, bound)?;
+            Box::pin(change.run(session, prepared, parameters)).await
         }
         BoundStatement::Merge(_) => {
             Box::pin(modifying_ctes::execute(session, prepared, &[], statement, parameters)).await

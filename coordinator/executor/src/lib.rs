@@ -22,8 +22,9 @@
 //! Invariants:
 //!
 //! - A statement as a whole sees one snapshot. If a row has changed before it is locked, the
-//!   statement keeps its locks and reads again at a new snapshot, or fails with 40001 if its
-//!   transaction keeps one snapshot.
+//!   statement is undone, keeps its locks and runs again at a new snapshot, or fails with 40001 if
+//!   its transaction keeps one snapshot (`execute::attempt`).
+//! - A statement and its functions never overwrite each other's rows (`write::unsent`).
 //! - A statement that fires triggers or involves foreign keys runs in a transaction block, which is
 //!   opened for it if there is none.
 //! - What the server runs for itself is bound without privilege checks; the functions that it calls

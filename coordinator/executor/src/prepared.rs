@@ -300,13 +300,14 @@ impl Prepared {
 
     /// Whether it has a row plan that reads tables, and scans none.
     pub fn looks_rows_up(&self, session: &SessionState) -> bool {
-        let plan = match &self.bound.statement {
-            BoundStatement::Query { query, .. } => &query.plan,
-            BoundStatement::Update(update) => &update.source,
-            BoundStatement::Delete(delete) => &delete.source,
+        // The plans are kept, so they must be wanted as their execution wants them.
+        let (plan, wanted) = match &self.bound.statement {
+            BoundStatement::Query { query, .. } => (&query.plan, Wanted::Rows),
+            BoundStatement::Update(update) => (&update.source, Wanted::Written),
+            BoundStatement::Delete(delete) => (&delete.source, Wanted::Written),
             _ => return false,
         };
-        ByRows::of(session, self, plan, (&[], &[]), Wanted::Rows).looks_rows_up(session)
+        ByRows::of(session, self, plan, (&[], &[]), wanted).looks_rows_up(session)
     }
 
     /// What a [`telemetry::tally`] knows it by, also with rows filled in.

@@ -2,6 +2,7 @@
 //! session's open transaction.
 
 pub mod expression;
+pub(crate) mod function_call;
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use query::context::StatementContext;
 use schema::target_table::TargetTable;
 use types::format_settings::FormatSettings;
 
+use self::function_call::FunctionCall;
 use crate::hosts::Running;
 use crate::locks::called_locking;
 use crate::session::SessionState;
@@ -45,10 +47,12 @@ fn call<'a>(
     arguments: Vec<Datum>,
 ) -> Running<'a, Datum> {
     Box::pin(async move {
-        match invocation.oid < FIRST_USER_OID {
-            true => called_locking::call(session, invocation, arguments).await,
-            false => Arc::clone(&session.hosts.routines).call(session, invocation, arguments).await,
+        if invocation.oid < FIRST_USER_OID {
+            return called_locking::call(session, invocation, arguments).await;
         }
+        let call = FunctionCall::begin(session, invocation.oid);
+        let answer = Arc::clone(&session.hosts.routines).call(session, invocation, arguments).await;
+        call.end(session, answer)
     })
 }
 
@@ -86,9 +90,8 @@ pub(crate) async fn with_calls<T>(
     let mut answers = Answers::default();
     loop {
         let done = answers.during(|| step(session.settings.format()));
-        let Some(call) = answers.take_missing()? else { return done };
-        let result =
-            Arc::clone(&session.hosts.routines).call(session, &call.0, call.1.clone()).await?;
-        answers.add(call, result);
+        let Some(missing) = answers.take_missing()? else { return done };
+        let result = call(session, &missing.0, missing.1.clone()).await?;
+        answers.add(missing, result);
     }
 }

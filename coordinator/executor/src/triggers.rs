@@ -19,7 +19,7 @@ pub(crate) mod before_row;
 pub mod firing;
 pub mod schema_events;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use catalog::objects::View;
@@ -35,6 +35,7 @@ use schema::write_set::RowEvent;
 use txn::deferred::{Task, What};
 
 use crate::constraints::unique_keys;
+use crate::routine_calls::function_call::FunctionCall;
 use crate::session::SessionState;
 use crate::session::statement_state::Assigned;
 use crate::triggers::firing::{Firing, Relation};
@@ -124,6 +125,8 @@ pub(crate) struct Round {
     assigned: Assigned,
     /// The rows that AFTER triggers must know of.
     pub events: Vec<RowEvent>,
+    /// The constraints whose actions have run in it, each for deleted rows or for changed ones.
+    pub actions: HashSet<(Oid, bool)>,
 }
 
 impl Round {
@@ -135,7 +138,7 @@ impl Round {
     /// The first one.
     pub(crate) fn of_statement(session: &SessionState, written: &[Written]) -> Self {
         let assigned = session.statement.assigned.clone();
-        Self { written: written.to_vec(), assigned, events: Vec::new() }
+        Self { written: written.to_vec(), assigned, ..Self::default() }
     }
 
     fn has(&self, written: &Written) -> bool {
@@ -174,7 +177,7 @@ pub(crate) async fn after_statement(
     rounds.iter().try_for_each(|round| keep_changed(session, &round.events))?;
     let (own, mut rounds) = (session.statement.assigned.clone(), rounds.into_iter());
     let mut all_assigned = Assigned::new();
-    while let Some(Round { mut written, assigned, events }) = rounds.next() {
+    while let Some(Round { mut written, assigned, events, .. }) = rounds.next() {
         after_rows(session, events).await?;
         written.retain(|written| !rounds.as_slice().iter().any(|later| later.has(written)));
         for (table, columns) in assigned {
@@ -597,5 +600,7 @@ async fn fire(
     session: &mut SessionState,
     firing: &Firing<'_>,
 ) -> Result<Option<Vec<Datum>>, Report> {
-    Arc::clone(&session.hosts.routines).fire(session, firing).await
+    let call = FunctionCall::begin(session, firing.trigger.function);
+    let returned = Arc::clone(&session.hosts.routines).fire(session, firing).await;
+    call.end(session, returned)
 }

@@ -2,11 +2,11 @@
 //!
 //! - `insert` and `on_conflict`: INSERT.
 //! - `update_delete`: the plan returns each row's key, version, and old and new columns. The keys
-//!   are locked; if a row has changed, the locks are kept and the plan runs again at a new
-//!   snapshot. `found_rows` holds the rows until they are written.
+//!   are locked; if a row has changed, the statement runs again. `found_rows` holds the rows until
+//!   they are written.
 //! - `modifying_ctes` and `merge`: statements that make several changes at one snapshot.
 //! - `instead_of`: DML on views with INSTEAD OF triggers.
-//! - `unsent`: the batch of writes, which BEFORE triggers must see.
+//! - `unsent`: the batch of writes, which functions and BEFORE triggers must see.
 //! - `row_checks`: policies and CHECK OPTION, after these triggers.
 //! - `returning`: RETURNING.
 

@@ -53,7 +53,6 @@ impl Interpreter<'_> {
 
     async fn guarded(&mut self, block: &Block) -> Result<Flow, Report> {
         self.expressions.outdate();
-        Box::pin(self.session.send_lent_writes()).await?;
         let savepoint = self.session.set_savepoint(SAVEPOINT.to_owned());
         self.subtransactions += 1;
         let result = self.statements(&block.statements).await;
@@ -67,6 +66,10 @@ impl Interpreter<'_> {
         };
         // No handler runs in a statement that was interrupted, or whose session has ended.
         interrupt::check_now();
+        if self.session.has_caller_failed() {
+            self.session.release_savepoint(savepoint);
+            return Err(error);
+        }
         let handler = block
             .handlers
             .iter()

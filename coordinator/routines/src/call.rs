@@ -18,6 +18,7 @@ use executor::routine_calls::expression::Expression;
 use executor::session::SessionState;
 use executor::session::call_frame::CallFrame;
 use executor::transaction_control::end_implicit;
+use executor::transcoder::Transcoder;
 use functions::context::SessionSettings;
 use functions::routines::{Invocation, as_call, set};
 use futures::future::BoxFuture;
@@ -26,6 +27,7 @@ use plpgsql::{Returns, Signature};
 use schema::privileges::check_routine;
 use schema::routine_signatures::{self, inputs};
 use syntax::parse::parse_statements;
+use types::value::text_output::to_text;
 
 use crate::aggregates::Aggregation;
 use crate::conversion::is_assignable;
@@ -550,6 +552,15 @@ pub(crate) async fn procedure(
     let called = as_call(&call.call).ok_or_else(|| Report::internal("CALL of something else"))?;
     let is_alone = session.open_block(true);
     let result = called_procedure(programs, session, prepared, &called, parameters, is_alone).await;
+    // Output values that the client's encoding lacks fail the call before it commits.
+    let result = result.and_then(|row| match Transcoder::of(session) {
+        Some(transcoder) if is_alone && !call.columns.is_empty() => {
+            let text = to_text(&row, called.invocation.result, session.settings.format());
+            transcoder.encode(text.as_bytes(), Scalar::Text.into(), &mut Vec::new())?;
+            Ok(row)
+        }
+        _ => Ok(row),
+    });
     let ended =
         if is_alone { Box::pin(end_implicit(session, result.is_ok())).await } else { Ok(()) };
     let row = result?;

@@ -18,10 +18,12 @@ mod unions;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use catalog::objects::routines;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ExprSchemable, Volatility};
 use functions::evaluation::call_order::RowCalls;
 use functions::evaluation::live_settings;
+use functions::routines::as_call;
 use logical::LogicalQuery;
 use logical::parts::PartMut;
 use logical::relation::{Block, Item, Query, Relation, SystemItem, TableItem, with_stack};
@@ -49,12 +51,18 @@ struct Normalizer<'a> {
 pub(crate) fn normalize<'a>(
     compiled: &LogicalQuery,
     estimator: &'a Estimator<'a>,
+    feeds_writes: bool,
 ) -> Result<(Query, Symbols)> {
     let sets = |part: &Expr| part.is_volatile_node() && live_settings::affected_by(part).is_some();
     let mut query = with_stack(|| compiled.query().clone());
+    let is_volatile_routine = |part: &Expr| {
+        let routine = as_call(part).and_then(|it| estimator.catalog.routine(it.invocation.oid));
+        routine.is_some_and(|routine| routine.volatility == routines::Volatility::Volatile)
+    };
+    let is_paced = feeds_writes && query.has_part(is_volatile_routine);
     let mut normalizer = Normalizer {
         estimator,
-        symbols: Symbols { slots: compiled.slots().clone(), ..Symbols::default() },
+        symbols: Symbols { slots: compiled.slots().clone(), is_paced, ..Symbols::default() },
         reads: HashMap::new(),
         known: HashMap::new(),
         taken: SlotSet::new(),
@@ -64,7 +72,7 @@ pub(crate) fn normalize<'a>(
     };
     normalizer.query(&mut query)?;
     let Normalizer { mut symbols, volatile_calls, .. } = normalizer;
-    symbols.interleaves = volatile_calls.interleave();
+    symbols.interleaves = is_paced || volatile_calls.interleave();
     // A parameter or a stable function may yet rule out the branch with the constant.
     let varies = |part: &Expr| match part {
         Expr::ScalarFunction(call) => call.func.signature().volatility == Volatility::Stable,

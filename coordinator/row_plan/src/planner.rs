@@ -68,6 +68,8 @@ pub struct Options {
     pub reorders_joins: bool,
     pub executor: Executor,
     pub vectors: VectorSearch,
+    /// Whether the caller writes the rows. A volatile function sees those that came before its own.
+    pub feeds_writes: bool,
 }
 
 struct Planner<'a> {
@@ -130,7 +132,7 @@ pub(crate) fn plan<'a>(
     estimator: &'a Estimator<'a>,
     options: &Options,
 ) -> Result<(RowPlan, Estimate)> {
-    let (query, symbols) = normalize(bound, estimator)?;
+    let (query, symbols) = normalize(bound, estimator, options.feeds_writes)?;
     let mut planner = Planner {
         estimator,
         symbols: &symbols,
@@ -150,6 +152,7 @@ pub(crate) fn plan<'a>(
         root,
         schema: Arc::clone(bound.schema()),
         has_barriers: symbols.has_barriers,
+        is_paced: symbols.is_paced,
         slots: if let Cow::Owned(slots) = slots { slots } else { symbols.slots },
         stages,
     };

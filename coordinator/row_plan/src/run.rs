@@ -285,7 +285,7 @@ impl Running {
             let options = RecordBatchOptions::new().with_row_count(Some(frame.len()));
             let batch =
                 RecordBatch::try_new_with_options(Arc::clone(&plan.schema), columns, &options)?;
-            if self.is_done && batches.is_empty() {
+            if (self.is_done || plan.is_paced) && batches.is_empty() {
                 return Ok(batch);
             }
             (count, bytes) = (count + frame.len(), bytes + total_bytes(&batch));

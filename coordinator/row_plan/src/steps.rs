@@ -50,6 +50,8 @@ pub(crate) struct RowPlan {
     pub(crate) stored: Option<Arc<StoredColumns>>,
     /// EXPLAIN shows no estimates, which could reveal rows that a policy or a view hides.
     pub(crate) has_barriers: bool,
+    /// See [`crate::Plan::is_paced`].
+    pub(crate) is_paced: bool,
     pub(crate) stages: usize,
 }
 

@@ -28,6 +28,8 @@ pub(crate) struct Symbols {
     pub(crate) has_failing_calls: bool,
     /// Two volatile calls may use the same state, so rows must reach them one by one.
     pub(crate) interleaves: bool,
+    /// See [`crate::Plan::is_paced`].
+    pub(crate) is_paced: bool,
     pub(crate) has_barriers: bool,
     /// Some constant fails, which is an error even if no row reaches it.
     pub(crate) checks_constants: bool,

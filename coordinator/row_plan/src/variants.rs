@@ -347,6 +347,12 @@ impl Plan {
         self.calls_routines
     }
 
+    /// Whether its rows are written, and it calls volatile user-defined functions. Then rows reach
+    /// the calls one by one, and [`Self::next`] returns each before the next one's calls are made.
+    pub fn is_paced(&self) -> bool {
+        self.steps.is_paced
+    }
+
     /// `None` if it looks up rows in a table that was repartitioned after the snapshot.
     pub fn start(&self, reader: &Reader<'_>, is_traced: bool) -> Option<Running> {
         let is_retired = reader.read.at != ReadAt::Newest

@@ -10,6 +10,7 @@ use std::panic::AssertUnwindSafe;
 use std::panic::catch_unwind;
 use std::pin::Pin;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
@@ -100,6 +101,9 @@ struct Limits {
     deadline: Option<Deadline>,
     hangup: OnceLock<Hangup>,
     phase: CommitPhase,
+    /// The statement has committed, and only its result is left to send. An error would tell its
+    /// client the opposite, so nothing but the end of the connection ends it any more.
+    has_committed: AtomicBool,
 }
 
 impl Signal for Limits {
@@ -113,6 +117,8 @@ impl Limits {
     fn reached(&self) -> Option<Report> {
         if self.end.is_raised() {
             Some(shut_down())
+        } else if self.has_committed.load(Ordering::Relaxed) {
+            None
         } else if self.cancel.is_raised() {
             Some(Interrupted.into())
         } else {
@@ -121,6 +127,10 @@ impl Limits {
     }
 
     async fn ended(&self) -> Report {
+        if self.has_committed.load(Ordering::Relaxed) {
+            self.end.raised().await;
+            return shut_down();
+        }
         let too_late = async {
             match self.deadline {
                 Some(deadline) => {
@@ -157,6 +167,7 @@ impl Guard {
             deadline,
             hangup: OnceLock::new(),
             phase: CommitPhase::default(),
+            has_committed: AtomicBool::new(false),
         });
         Self {
             limits,
@@ -175,6 +186,7 @@ impl Guard {
             hangup.renew();
         }
         limits.phase.reset();
+        *limits.has_committed.get_mut() = false;
         Some(Self { writes: false, steps: Mutex::default(), ..self })
     }
 
@@ -296,7 +308,12 @@ impl Guard {
         let error = match result.unwrap_or_else(|interrupted| Err(interrupted.into())) {
             // The statement itself may have ended its session.
             Ok(_) if !self.writes && self.limits.end.is_raised() => shut_down(),
-            Ok(value) => return Ok(value),
+            Ok(value) => {
+                if self.limits.phase.has_begun() {
+                    self.limits.has_committed.store(true, Ordering::Relaxed);
+                }
+                return Ok(value);
+            }
             Err(error) => error,
         };
         // An interrupted task can make others fail in any way; but the error of a commit reports

@@ -13,8 +13,12 @@ use std::time::Duration;
 use common::error::Report;
 use common::ids::Timestamp;
 use common::sqlstate::SqlState;
+use compiler::bound::BoundStatement;
+use executor::footprint::Footprint;
+use executor::prepared::Prepared;
 use executor::transaction_control::end_implicit;
 use executor::usage::Measurement;
+use syntax::statement::Statement;
 use txn::coordinator::ConnectedSession;
 
 use crate::wire::client::Client;
@@ -168,22 +172,32 @@ impl Client {
     }
 
     async fn attempt(&mut self, portal: &mut Portal, request: Request) -> Result<(), Failure> {
-        match request {
-            Request::Simple => {
-                self.start_portal(portal, 0).await?;
-                if let Some(columns) = portal.row_columns() {
-                    describe(&mut self.connection, columns, &portal.formats)?;
-                }
-                self.run_portal(portal, 0).await
-            }
-            Request::Extended { max_rows, is_last } => {
-                // What is sent before the same Sync commits together; a statement that a Sync
-                // follows at once needs no block for that.
-                if !is_last {
-                    self.session.open_block(true);
-                }
-                self.run_portal(portal, max_rows).await
-            }
+        let (max_rows, is_last) = match request {
+            Request::Simple => (0, true),
+            Request::Extended { max_rows, is_last } => (max_rows, is_last),
+        };
+        // What is sent before the same Sync commits together; a statement that a Sync follows at
+        // once needs no block for that. Rows that may not fit the client's encoding are sent before
+        // their statement commits.
+        let converts = self.session.settings.client_encoding().converts();
+        if !is_last || (converts && changes_and_returns(&portal.prepared)) {
+            self.session.open_block(true);
+        }
+        let last_commit = self.session.last_commit;
+        self.start_portal(portal, max_rows).await?;
+        let has_committed = self.session.last_commit != last_commit
+            && !self.session.transaction.is_begun()
+            && portal.row_columns().is_some();
+        let mut sent = Ok(());
+        if let (Request::Simple, Some(columns)) = (request, portal.row_columns()) {
+            sent = describe(&mut self.connection, columns, &portal.formats).map_err(Failure::from);
+        }
+        if sent.is_ok() {
+            sent = self.run_portal(portal, max_rows).await;
+        }
+        match sent {
+            Err(Failure::Statement(cause)) if has_committed => Err(result_lost(&cause).into()),
+            sent => sent,
         }
     }
 
@@ -212,6 +226,23 @@ impl Client {
         };
         guard.run(&mut self.connection, pausing).await
     }
+}
+
+/// Whether a statement may write, and returns rows. A procedure must stay free to commit, and checks
+/// its own result.
+fn changes_and_returns(prepared: &Prepared) -> bool {
+    match &prepared.bound.statement {
+        BoundStatement::Utility(tree) => matches!(**tree, Statement::Execute(_)),
+        BoundStatement::Call(_) => false,
+        _ => prepared.returns_rows() && prepared.footprint() == Footprint::Other,
+    }
+}
+
+/// The error for rows that cannot be sent after their statement has committed. Any other code would
+/// tell the client that the statement has had no effect.
+fn result_lost(cause: &Report) -> Report {
+    let message = "the statement has committed, but its result could not be sent";
+    Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message).with_detail(cause.message.clone())
 }
 
 /// Conflicts between transactions are not `retryable`: they are the client's to handle.

@@ -45,8 +45,15 @@ pub struct Work {
 #[derive(Debug, Default)]
 struct State {
     work: Work,
-    /// For each savepoint, how many messages, changes of listening and notes came before it.
-    savepoints: Vec<(usize, usize, usize)>,
+    savepoints: Vec<PendingMark>,
+}
+
+/// A position in the work, to go back to: how many of each kind came before it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct PendingMark {
+    messages: usize,
+    listening: usize,
+    emitted: usize,
 }
 
 /// A session's work of this kind.
@@ -128,9 +135,23 @@ impl Pending {
     /// SAVEPOINT.
     pub fn set_savepoint(&self) {
         let mut state = self.state.lock();
-        let position =
-            (state.work.messages.len(), state.work.listening.len(), state.work.emitted.len());
-        state.savepoints.push(position);
+        let mark = state.work.mark();
+        state.savepoints.push(mark);
+    }
+
+    /// The position that the work has reached.
+    pub fn mark(&self) -> PendingMark {
+        self.state.lock().work.mark()
+    }
+
+    /// Whether nothing waits for a commit.
+    pub fn is_empty(&self) -> bool {
+        self.mark() == PendingMark::default()
+    }
+
+    /// Forgets what came since.
+    pub fn back_to(&self, mark: PendingMark) {
+        self.state.lock().work.back_to(mark);
     }
 
     /// RELEASE: the savepoint and later ones go.
@@ -142,18 +163,30 @@ impl Pending {
     pub fn roll_back_to(&self, position: usize) {
         let mut state = self.state.lock();
         state.savepoints.truncate(position + 1);
-        let Some((messages, listening, emitted)) = state.savepoints.last().copied() else { return };
-        let work = &mut state.work;
-        work.listening.truncate(listening);
-        work.emitted.truncate(emitted);
-        for message in work.messages.split_off(messages) {
-            work.bytes -= message.0.len() + message.1.len();
-            work.known.remove(&message);
+        if let Some(mark) = state.savepoints.last().copied() {
+            state.work.back_to(mark);
         }
     }
 }
 
 impl Work {
+    fn mark(&self) -> PendingMark {
+        PendingMark {
+            messages: self.messages.len(),
+            listening: self.listening.len(),
+            emitted: self.emitted.len(),
+        }
+    }
+
+    fn back_to(&mut self, mark: PendingMark) {
+        self.listening.truncate(mark.listening);
+        self.emitted.truncate(mark.emitted);
+        for message in self.messages.split_off(mark.messages.min(self.messages.len())) {
+            self.bytes -= message.0.len() + message.1.len();
+            self.known.remove(&message);
+        }
+    }
+
     /// Before the commit: the session hears what is notified from now on, and there must be room.
     pub fn prepare(
         &self,

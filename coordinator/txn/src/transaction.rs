@@ -11,12 +11,15 @@ mod buffer;
 mod commit;
 mod inserted;
 pub(crate) mod leases;
+mod lock_reads;
 mod moves;
 mod refusals;
 
+pub mod row_watch;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,8 +31,8 @@ use common::sqlstate::SqlState;
 use futures::future::join_all;
 use query::read_log::ReadLog;
 use rpc::worker_api::{
-    FoundRow, LockWait, Outcome, PartitionWrites, ReadingTransaction, UndoRequest, WriteRequest,
-    WriteResponse,
+    FoundRow, LockWait, Outcome, PartitionWrites, Precondition, ReadingTransaction, UndoRequest,
+    WriteRequest, WriteResponse,
 };
 use schema::write_set::{Refusal, RefusalKind, WriteSet};
 
@@ -37,6 +40,7 @@ use self::admission::Unanswered;
 use self::buffer::{Buffered, WriteBuffer};
 use self::inserted::InsertedRows;
 use self::moves::WrittenPartitions;
+use self::row_watch::RowWatch;
 use crate::coordinator::Coordinator;
 use crate::moved_rows::MovedRows;
 
@@ -127,6 +131,10 @@ pub struct Transaction {
     partitions: WrittenPartitions,
     buffer: WriteBuffer,
     unanswered: Vec<Unanswered>,
+    /// Of the running statements, the outermost first.
+    watches: Vec<Weak<RowWatch>>,
+    /// See [`lock_reads`].
+    lock_reads: Option<Arc<ReadLog>>,
     /// Whether it has locked a row of a commit that was not durable yet.
     has_dependencies: bool,
     inserted: InsertedRows,
@@ -152,6 +160,8 @@ impl Transaction {
             partitions: WrittenPartitions::default(),
             buffer: WriteBuffer::default(),
             unanswered: Vec::new(),
+            watches: Vec::new(),
+            lock_reads: None,
             has_dependencies: false,
             inserted: InsertedRows::default(),
             moved: None,
@@ -249,6 +259,18 @@ impl Transaction {
 
     /// Undoes everything that was written since, and lets go of what was locked since.
     pub async fn undo(&mut self, to: &Mark) -> Result<(), Report> {
+        self.go_back(to, to.stage).await
+    }
+
+    /// The same, except that the locks stay.
+    pub async fn undo_writes(&mut self, to: &Mark) -> Result<(), Report> {
+        let is_unwritten = self.written.load(Ordering::Acquire) == to.written.0;
+        if is_unwritten { Ok(()) } else { self.go_back(to, self.stage).await }
+    }
+
+    /// Undoes the writes since a mark, and frees the locks that came after the stage `kept`.
+    async fn go_back(&mut self, to: &Mark, kept: u32) -> Result<(), Report> {
+        self.live_watches().for_each(|watch| watch.go_back(to.stage));
         self.stage += 1;
         self.inserted.clear();
         let (id, coordinator, written, stage) =
@@ -261,7 +283,7 @@ impl Transaction {
                 let request = UndoRequest {
                     transaction: id,
                     after: to.written,
-                    to: to.stage,
+                    to: kept,
                     stage,
                     is_known: participant.known.get(),
                 };
@@ -271,7 +293,7 @@ impl Transaction {
                     // Later marks are above what was undone.
                     written.fetch_max(at.0, Ordering::AcqRel);
                     participant.known.set();
-                    participant.stage = to.stage;
+                    participant.stage = kept;
                     Ok::<_, Report>(())
                 }
             });
@@ -383,6 +405,10 @@ impl Transaction {
                 self.relations.insert(part.relation);
                 self.partitions.add(part.relation, part.partition);
                 self.inserted.note(part);
+                self.live_watches().for_each(|watch| watch.note(part, stage));
+                let new = part.writes.iter().filter(|it| it.precondition == Precondition::Absent);
+                let place = (group, part.partition);
+                self.note_looked_up(part.relation, place, new.map(|write| &write.key[..]));
             }
             let known = self.touch(group);
             let is_known = known.get();

@@ -63,6 +63,14 @@ impl Block {
         }
     }
 
+    /// Tells the work whether a return to a savepoint could free locks that stand for reads.
+    fn note_savepoints(&mut self) {
+        let is_due = self.modes.isolation == Isolation::Serializable && !self.savepoints.is_empty();
+        if let Some(transaction) = &mut self.transaction {
+            transaction.note_lock_reads(is_due);
+        }
+    }
+
     fn serializable_reads(&self) -> Option<SerializableReads> {
         let (snapshot, log) = (self.snapshot.as_ref()?.at(), Arc::clone(self.reads.as_ref()?));
         Some(SerializableReads { snapshot, log })
@@ -205,6 +213,11 @@ impl TransactionBlock {
     /// Notes what a serializable block reads.
     pub fn reads(&self) -> Option<&Arc<ReadLog>> {
         self.0.as_ref()?.reads.as_ref()
+    }
+
+    /// The block's transaction, if it has begun one.
+    pub fn work(&self) -> Option<&Transaction> {
+        self.0.as_ref()?.transaction.as_ref()
     }
 
     /// What rows that this block wants to change must not be newer than.
@@ -364,6 +377,7 @@ impl TransactionBlock {
             let mut transaction = Transaction::begin(coordinator).await?;
             transaction.validate(block.serializable_reads());
             block.transaction = Some(transaction);
+            block.note_savepoints();
         }
         Ok(block.transaction.as_mut())
     }
@@ -427,6 +441,29 @@ impl TransactionBlock {
         }
     }
 
+    /// See [`Transaction::undo_writes`].
+    pub async fn undo_writes(&mut self, to: &Mark) -> Result<(), Report> {
+        match self.0.as_mut().and_then(|block| block.transaction.as_mut()) {
+            Some(transaction) => transaction.undo_writes(to).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Continues the transaction of a statement by itself, in a block that has no work yet.
+    pub fn adopt(&mut self, transaction: Transaction) {
+        if let Some(block) = &mut self.0 {
+            block.transaction = Some(transaction);
+        }
+    }
+
+    /// Moves the savepoints from that index on to the present, so that no return to them undoes the
+    /// writes so far. Nothing may have been written or locked under them but those writes.
+    pub fn advance_savepoints(&mut self, from: usize) {
+        let mark = self.mark();
+        let savepoints = self.0.iter_mut().flat_map(|block| &mut block.savepoints).skip(from);
+        savepoints.for_each(|savepoint| savepoint.mark = mark.clone());
+    }
+
     /// Whether a task of that constraint waits for the end of the transaction.
     pub fn defers(&self, key: &CompiledKey, task: &Task) -> bool {
         task.can_wait() && self.0.as_ref().is_some_and(|block| block.deferred.defers(key))
@@ -486,6 +523,7 @@ impl TransactionBlock {
                 modes: block.modes,
                 deferred: block.deferred.mark(),
             });
+            block.note_savepoints();
         }
     }
 
@@ -507,6 +545,7 @@ impl TransactionBlock {
     pub fn release(&mut self, position: usize) {
         if let Some(block) = &mut self.0 {
             block.savepoints.truncate(position);
+            block.note_savepoints();
         }
     }
 
@@ -521,6 +560,7 @@ impl TransactionBlock {
         // Until the work is undone, the block has failed.
         block.failed = true;
         if let Some(transaction) = &mut block.transaction {
+            transaction.keep_lock_reads();
             transaction.undo(&mark).await?;
         }
         block.deferred.back_to(&deferred);

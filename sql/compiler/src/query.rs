@@ -10,8 +10,9 @@
 //! | `recursion`, `search_cycle`, `materialized_ctes` | recursive WITH queries; their SEARCH and CYCLE clauses; WITH queries that run once |
 //! | `inherited_order`, `keyed_rows`, `row_order` | pass the order of a FROM item on to the result, and to aggregates |
 //! | `tids` | which columns hold the `ctid` of rows |
-//! | `row_locks`, `locked_view_order`, `cursor` | FOR UPDATE; DECLARE CURSOR and WHERE CURRENT OF |
+//! | `row_locks`, `after_locks`, `locked_view_order`, `cursor` | FOR UPDATE; DECLARE CURSOR and WHERE CURRENT OF |
 
+mod after_locks;
 pub(crate) mod cursor;
 pub(crate) mod distinct;
 pub(crate) mod from_clause;

@@ -33,6 +33,25 @@ fn payloads(client: &mut Client, count: usize) -> Vec<String> {
     (0..count).map(|_| client.notification().unwrap().payload).collect()
 }
 
+/// An UPDATE that meets a changed row runs again, and what its first run has notified is forgotten.
+#[test]
+fn a_statement_that_runs_again_notifies_once() {
+    let (_directory, cluster, _) = start();
+    let [mut listener, mut holder, mut waiter] = [(); 3].map(|()| connect(cluster.address()));
+    run(&mut listener, "listen a");
+    run(&mut holder, "create table t (id int primary key, n int); insert into t values (1, 0)");
+    run(&mut holder, "begin; update t set n = 5");
+    let update = "update t set n = n + length(pg_notify('a', n::text)::text)";
+    std::thread::scope(|scope| {
+        scope.spawn(|| run(&mut waiter, update));
+        let mut waits = || listener.value("select count(*) from partita.lock_waits").unwrap();
+        wait::until(SOON, || waits().filter(|count| count != "0")).unwrap();
+        run(&mut holder, "commit");
+    });
+    run(&mut waiter, "notify a, 'end'");
+    assert_eq!(payloads(&mut listener, 2), ["5", "end"]);
+}
+
 /// Listeners of both coordinators hear everything, in order, also what was notified while their
 /// coordinator stood still.
 #[test]

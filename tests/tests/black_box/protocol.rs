@@ -7,6 +7,7 @@ mod procedures;
 
 use std::os::unix::fs::PermissionsExt;
 
+use tests::client::Client;
 use tests::client::raw::{Message, Raw, message, query};
 use tests::partita::Partita;
 use tests::postgres::Postgres;
@@ -234,12 +235,38 @@ fn reported_settings() -> Vec<Turn> {
     ]
 }
 
+/// Statements whose result does not fit the encoding. None of them changes the balance.
+fn unsendable_results() -> Vec<Turn> {
+    let change = "UPDATE account SET balance = balance - 1";
+    let statements = [
+        query(format!("{change} WHERE id = 1 RETURNING owner")),
+        query(format!("{change} RETURNING 1 AS U&\"\\20AC\"")),
+        query(format!("WITH u AS ({change} RETURNING owner) SELECT * FROM u")),
+        query("INSERT INTO account VALUES (2, 1, chr(8364)) RETURNING owner"),
+        query("DELETE FROM account RETURNING owner"),
+        query("EXECUTE charge"),
+        query("SELECT charge()"),
+        extended(b"CALL charge_out($1::text)", 0, b"x"),
+        extended(format!("{change} WHERE id = $1::text::int RETURNING owner").as_bytes(), 0, b"1"),
+    ];
+    let setup = query(format!(
+        "CREATE TABLE account (id int PRIMARY KEY, balance int, owner text); \
+         INSERT INTO account VALUES (1, 100, chr(8364)); \
+         PREPARE charge AS {change} RETURNING owner; \
+         CREATE FUNCTION charge() RETURNS text LANGUAGE sql AS '{change} RETURNING owner'; \
+         CREATE PROCEDURE charge_out(OUT o text) LANGUAGE sql AS '{change} RETURNING owner'"
+    ));
+    let checked = statements.map(|turn| [turn, query("SELECT sum(balance) FROM account")]);
+    [setup].into_iter().chain(checked.into_iter().flatten()).collect()
+}
+
 #[test]
 fn conversations_are_as_with_postgresql() {
     let (partita, _directory) = start();
     let postgres = Postgres::start();
     let conversations = [
         ("LATIN1", latin1()),
+        ("LATIN1", unsendable_results()),
         ("WIN1252", copy()),
         ("UTF8", copy_with_trigger()),
         ("UTF8", multi_byte()),
@@ -269,6 +296,34 @@ fn conversations_are_as_with_postgresql() {
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+#[test]
+fn a_copy_whose_data_cannot_be_sent_changes_nothing() {
+    let (partita, _directory) = start();
+    let mut client = Client::connect(partita.address()).unwrap();
+    client.execute_all("CREATE TABLE t (v text); INSERT INTO t VALUES (chr(8364))").unwrap();
+    let mut raw = session(partita.address().port, "LATIN1");
+    raw.write(&query("COPY (DELETE FROM t RETURNING v) TO STDOUT"));
+    let error = raw.until_ready().into_iter().find(|message| message.kind == 'E').unwrap();
+    assert_eq!(error.field(b'C'), "22P05");
+    assert_eq!(client.value("SELECT count(*) FROM t").unwrap().unwrap(), "1");
+}
+
+/// The rows are more than the socket holds, so the statement still sends them when it is cancelled.
+#[test]
+fn a_statement_that_has_committed_is_not_cancelled() {
+    let (partita, _directory) = start();
+    let mut client = Client::connect(partita.address()).unwrap();
+    client.execute("CREATE TABLE t AS SELECT 0 AS n FROM generate_series(1, 40)").unwrap();
+    let mut raw = session(partita.address().port, "UTF8");
+    raw.write(&query("UPDATE t SET n = 1 RETURNING repeat('x', 1000000 + n)"));
+    assert_eq!(raw.receive().unwrap().kind, 'T');
+    let cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE query LIKE 'UPDATE%'";
+    assert_eq!(client.value(cancel).unwrap().unwrap(), "t");
+    let has_failed = raw.until_ready().iter().any(|message| message.kind == 'E');
+    let changed = client.value("SELECT sum(n) FROM t").unwrap().unwrap();
+    assert_eq!(changed, if has_failed { "0" } else { "40" });
 }
 
 #[test]
@@ -308,7 +363,7 @@ fn a_function_call_is_an_error_and_the_session_goes_on() {
 #[test]
 fn a_session_that_terminates_itself_does_nothing_more() {
     let (partita, _directory) = start();
-    let mut other = tests::client::Client::connect(partita.address()).unwrap();
+    let mut other = Client::connect(partita.address()).unwrap();
     other.execute("CREATE TABLE t (a bool)").unwrap();
     let terminate = "SELECT pg_terminate_backend(pg_backend_pid())";
     let caught = "DO $$ BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); EXCEPTION WHEN \
@@ -335,7 +390,7 @@ fn a_session_that_terminates_itself_does_nothing_more() {
 fn a_file_of_copy_has_the_asked_encoding_and_is_readable_by_others() {
     let (partita, directory) = start();
     let path = directory.path().join("out");
-    let mut client = tests::client::Client::connect(partita.address()).unwrap();
+    let mut client = Client::connect(partita.address()).unwrap();
     client
         .execute(&format!("COPY (SELECT 'é') TO '{}' (ENCODING 'LATIN1')", path.display()))
         .unwrap();

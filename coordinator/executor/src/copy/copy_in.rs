@@ -156,12 +156,15 @@ pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> 
     let reader = CopyReader::new(options, fields.len());
     session.statement.row_events.clear();
     session.statement.found_keys.clear();
-    let (target, writer, written, has_consequences) = writer(session, &table, &settings)?;
+    let (target, mut writer, written, has_consequences) = writer(session, &table, &settings)?;
     // A condition reads the defaults, and a trigger may ask for `currval`.
     let may_wait = condition.is_none()
         && target.as_ref().is_some_and(|target| target.table.triggers.is_empty());
     let (sources, batch) = sources(&table, &settings, &lookup, may_wait)?;
     let has_calls = calls_routines(&sources);
+    if let Writer::Table(writer) = &mut writer {
+        writer.runs_code |= has_calls;
+    }
     if has_calls && condition.is_some() {
         return Err(Report::unsupported(
             "COPY with WHERE and a user-defined function as a default",
@@ -188,7 +191,7 @@ pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> 
 type Destination = (Option<Arc<TargetTable>>, Writer, Vec<Written>, bool);
 
 fn writer(
-    session: &SessionState,
+    session: &mut SessionState,
     table: &CopyTable,
     settings: &SessionSettings,
 ) -> Result<Destination, Report> {
@@ -202,7 +205,8 @@ fn writer(
     let written = of_table(&target, Event::Insert);
     let has_consequences = has_more(&targets.members()[0])
         || (targets.is_declaratively_partitioned() && targets.members().iter().any(has_more));
-    Ok((Some(target), Writer::Table(Box::new(RowWriter::new(targets))), written, has_consequences))
+    let writer = Box::new(RowWriter::new(session, targets));
+    Ok((Some(target), Writer::Table(writer), written, has_consequences))
 }
 
 /// The source of each visible column: a field of the data, or its default. If rows `may_wait`,

@@ -21,7 +21,7 @@ use crate::prepared::Prepared;
 use crate::read::by_rows::Wanted;
 use crate::read::select;
 use crate::result::stream::{ResultStream, batch_of};
-use crate::result::{Rows, StatementResult};
+use crate::result::{RowReader, Rows, StatementResult};
 use crate::session::SessionState;
 
 /// A COPY that gives data.
@@ -75,27 +75,38 @@ pub async fn begin(
         client_encoding: session.settings.client_encoding(),
     };
     let options = copy_options(&copy.options, &shape)?;
-    let result = match &prepared.bound.statement {
-        BoundStatement::Query { query: bound, .. } => {
-            select::execute(session, &prepared, bound, &[], Wanted::Batches).await?
+    let rows = rows_of(session, &prepared).await?;
+    Ok(CopyOut { file, options, columns: Arc::clone(prepared.columns()), rows })
+}
+
+/// Starts the query.
+async fn rows_of(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+) -> Result<ResultStream, Report> {
+    let bound = &prepared.bound;
+    let result = match &bound.statement {
+        BoundStatement::Query { query } if bound.locking.is_empty() && !bound.calls_routines => {
+            select::execute(session, prepared, query, &[], Wanted::Batches).await?
         }
-        _ => match execute_inside(session, &prepared).await? {
-            StatementResult::Rows { columns, rows, tag } => {
-                StatementResult::Rows { columns, rows: rows.streamed(), tag }
-            }
-            other => other,
-        },
+        _ => {
+            // Writing the data may fail, so what the query changes commits after that.
+            session.open_block(true);
+            execute_inside(session, prepared).await?
+        }
     };
-    match result {
-        StatementResult::Rows { columns, rows: Rows::Batches(rows), .. } => {
-            Ok(CopyOut { file, options, columns, rows })
-        }
-        StatementResult::Rows { columns, rows: Rows::Values(rows), .. } => {
-            let rows = Box::pin(futures::stream::iter([batch_of(&columns, &rows)]));
-            Ok(CopyOut { file, options, columns, rows })
-        }
-        _ => Err(Report::internal("the query of a COPY gave no rows")),
+    let StatementResult::Rows { columns, rows, .. } = result else {
+        return Err(Report::internal("the query of a COPY gave no rows"));
+    };
+    let mut reader = match rows.streamed() {
+        Rows::Batches(rows) => return Ok(rows),
+        few => RowReader::new(few, &columns)?,
+    };
+    let mut rows = Vec::new();
+    while let Some(row) = reader.next().await? {
+        rows.push(row);
     }
+    Ok(Box::pin(futures::stream::iter([batch_of(&columns, &rows)])))
 }
 
 /// The query that reads the copied columns of a table.

@@ -4,9 +4,9 @@
 //! and its rows are given to the later plans. One pass over a query's rows, in their order: lock
 //! the row at its owner, and compare its newest version with the one that the plan saw. The same:
 //! the row counts. Gone: it does not. Another one: it may no longer match the condition, or sort
-//! differently, so the pass is made again at a new snapshot, with the locks kept: what is locked
-//! cannot change any more, so this ends. With SKIP LOCKED a changed row is left out as long as
-//! there are others, and rows that another transaction holds are never waited for. A block that
+//! differently, so the statement runs again ([`crate::execute::attempt`]). With SKIP LOCKED a
+//! changed row is left out as long as there are others, and rows that another transaction holds are
+//! never waited for. A row that the statement itself has changed is left out too. A block that
 //! keeps its snapshot cannot look again: there a row that has changed or gone fails the statement
 //! (40001).
 //!
@@ -36,19 +36,17 @@ use schema::isolation::concurrent_change;
 use schema::target_tree::TargetTree;
 use syntax::ast::{LockPolicy, RowLockStrength};
 
-use crate::execute::{self, Origin};
+use crate::execute::{self, Origin, attempt};
 use crate::locks::called_locking::CalledLocking;
 use crate::locks::lock_rows::{lock_each_tree_row, lock_first_free};
+use crate::point::PointPlan;
 use crate::prepared::Prepared;
 use crate::read::parts::{Part, identity_types};
 use crate::read::select::{run_anew, run_plan, statement_context};
 use crate::result::stream::collect_rows;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
-use crate::transaction_control::end_implicit;
 
-/// How often a query follows rows that others change before it gives up.
-const ATTEMPTS_MAX: u32 = 100;
 /// Rows that are locked together when there is no limit.
 const ROWS_AT_ONCE: usize = 10_000;
 /// What the query of a LIMIT or OFFSET may give: one number.
@@ -56,7 +54,9 @@ const COUNT_BYTES_MAX: usize = 1 << 20;
 const PURPOSE: &str = "the rows of a locking query";
 /// With SKIP LOCKED so many rows are looked at beside those that are wanted, in one pass after the
 /// other, before the rest is.
-const SKIPPED: [usize; 2] = [8, 256];
+const SPARE: &[usize] = &[0, LOOK_AHEAD, 256];
+/// The owner of a few wanted rows passes over so many locked ones by itself.
+const LOOK_AHEAD: usize = 8;
 
 /// Runs a statement that has locking queries.
 pub(crate) async fn execute(
@@ -68,24 +68,22 @@ pub(crate) async fn execute(
     if let BoundStatement::Explain { analyze: false, .. } = prepared.bound.statement {
         return Box::pin(explain(session, prepared, parameters)).await;
     }
-    if session.transaction.is_open() {
-        return run(session, prepared, parameters, origin).await;
-    }
-    session.open_block(true);
-    let result = match run(session, prepared, parameters, origin).await {
-        Ok(result) => whole(result).await,
-        Err(error) => Err(error),
-    };
-    match result {
-        Ok(result) => {
-            Box::pin(end_implicit(session, true)).await?;
-            Ok(result)
-        }
-        Err(error) => {
-            Box::pin(end_implicit(session, false)).await?;
-            Err(error)
-        }
-    }
+    session.open_statement_block();
+    let result = run(session, prepared, parameters, origin).await?;
+    if session.statement.attempt.owns_block { whole(result).await } else { Ok(result) }
+}
+
+/// Whether a statement with locking queries reads at one point in time without holding a snapshot:
+/// it is one such query, or that gives the key of the one row that it changes.
+pub(crate) fn reads_once(prepared: &Prepared) -> bool {
+    let [locking] = &prepared.bound.locking[..] else { return false };
+    let mut counts = locking.limit.iter().chain(&locking.offset);
+    let is_whole = matches!(&prepared.bound.statement,
+        BoundStatement::Query { query, .. } if is_scan_of(query.plan.query(), 0));
+    let gives_key = prepared.around_locked_value.as_ref().is_some_and(|(around, _)| {
+        around.is_by_key() && matches!(around.point, Some(PointPlan::Change(_)))
+    });
+    (is_whole || gives_key) && counts.all(|count| matches!(count, RowCount::Value(_)))
 }
 
 /// EXPLAIN locks nothing: it shows the plan that finds the rows, or the one around them.
@@ -285,29 +283,33 @@ impl<'a> Locking<'a> {
     ) -> Result<Vec<Part>, Report> {
         let total = self.wanted.map_or(usize::MAX, |wanted| wanted.saturating_add(self.offset));
         let skips = self.locks.iter().any(|(lock, _)| lock.policy == LockPolicy::SkipLocked);
-        let mut fetches =
-            if skips { &SKIPPED[..] } else { &[0] }.iter().map(|more| total.saturating_add(*more));
-        let mut fetch = self.wanted.and(fetches.next());
-        for _ in 0..ATTEMPTS_MAX {
-            let values = [
-                parameters,
-                &[fetch
-                    .and_then(|fetch| i64::try_from(fetch).ok())
-                    .map_or(Datum::Null, Datum::Int8)],
-            ]
-            .concat();
+        // The calls of a pass have effects, so it reads no spare rows at first, and only a new
+        // attempt can take it back.
+        let has_effects = prepared.bound.calls_routines && plan.0.query().is_volatile();
+        let spare = match (skips, has_effects) {
+            (false, _) => &SPARE[..1],
+            (true, false) => &SPARE[1..],
+            (true, true) => SPARE,
+        };
+        let done = if has_effects { session.statement.attempt.widenings } else { 0 };
+        let mut fetches = spare.iter().skip(done).map(|more| total.saturating_add(*more));
+        loop {
+            let fetch = self.wanted.and(fetches.next());
+            let count = fetch.and_then(|fetch| i64::try_from(fetch).ok());
+            let values = [parameters, &[count.map_or(Datum::Null, Datum::Int8)]].concat();
             let pass = self.pass(session, prepared, plan, &values, total).await?;
             if pass.has_changed && (!skips || pass.count < total) {
-                continue;
-            }
-            // The rows that the plan was allowed to give were not enough: others may be free.
-            if pass.count < total && fetch == Some(pass.seen) {
-                fetch = fetches.next();
-                continue;
+                attempt::row_changed(session, false)?;
+            } else if pass.count < total && fetch == Some(pass.seen) {
+                // The rows that the plan was allowed to give were not enough: others may be free.
+                if !has_effects {
+                    continue;
+                }
+                session.statement.attempt.widenings += 1;
+                return Err(attempt::void(session));
             }
             return without_first(pass.parts, self.offset);
         }
-        Err(concurrent_change(false))
     }
 
     async fn pass(
@@ -356,21 +358,28 @@ impl<'a> Locking<'a> {
         has_changed: &mut bool,
     ) -> Result<Vec<bool>, Report> {
         // The owner can pass over the locked rows at the head of a queue by itself.
-        let may_look_ahead = wanted <= SKIPPED[0]
+        let may_look_ahead = wanted <= LOOK_AHEAD
             && matches!(&self.locks[..], [(only, _)] if only.policy == LockPolicy::SkipLocked);
         let rows =
-            start..part.len().min(start + wanted + if may_look_ahead { SKIPPED[0] } else { 0 });
+            start..part.len().min(start + wanted + if may_look_ahead { LOOK_AHEAD } else { 0 });
         let (mut keep, mut passed) = (vec![true; rows.len()], wanted);
         let (wait, keeps_snapshot) =
             (session.lock_wait(), session.transaction.snapshot().is_some());
         let coordinator = Arc::clone(&session.coordinator);
+        let watch = session.statement.attempt.watch.upgrade();
         for (at, (lock, targets)) in self.locks.iter().enumerate() {
             let (mut asked, mut seen) =
                 (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
-            for row in rows.clone().filter(|row| keep[row - start]) {
-                if let Some((table, key, version)) =
-                    part.identity(row, self.width + ROW_IDENTITY * at)?
+            for row in rows.clone() {
+                if keep[row - start]
+                    && let Some((table, key, version)) =
+                        part.identity(row, self.width + ROW_IDENTITY * at)?
                 {
+                    let storage = targets.member(table)?.target.table.storage;
+                    if watch.as_ref().map_or(Ok(false), |watch| watch.has(storage, &key))? {
+                        keep[row - start] = false;
+                        continue;
+                    }
                     asked.push((table, key));
                     seen.push((row, version));
                 }

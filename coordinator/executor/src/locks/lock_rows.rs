@@ -262,6 +262,7 @@ async fn lock_up_to(
     (mode, wait): (LockMode, LockWait),
     rows_max: Option<u32>,
 ) -> Result<Vec<LockedRow>, Report> {
+    transaction.note_looked_up(relation, (group, partition), keys.iter().map(|key| &key[..]));
     let known = transaction.touch(group);
     let request = LockRequest {
         catalog_version: version,

@@ -74,7 +74,8 @@ impl Planner<'_> {
         let Ok(returning) = self.returning(update.returning.as_ref(), &types)? else {
             return Ok(None);
         };
-        let lock_mode = target.lock_mode(update.assigned.iter().copied());
+        let generated = (0..types.len()).filter(|at| target.is_generated(*at));
+        let lock_mode = target.lock_mode(update.assigned.iter().copied().chain(generated));
         // The new values of keys are compared with the old ones before the row is locked.
         if lock_mode == LockMode::ForUpdate && !queried.is_empty() {
             return Ok(None);
@@ -366,8 +367,8 @@ impl PointChange {
         }
     }
 
-    /// An UPDATE may name unique columns and leave them as they are: the version of the row of
-    /// which that is true.
+    /// An UPDATE may name or generate unique columns and leave them as they are: the version of the
+    /// row of which that is true.
     async fn keeps_keys(
         &self,
         session: &SessionState,
@@ -384,12 +385,10 @@ impl PointChange {
         let Some(found) = self.key.read(session, key.clone()).await? else { return Ok(None) };
         let visible = target.visible_of(&target.decode(&found.row)?);
         // What cannot be computed fails under the lock.
-        let Ok(new) = assigned(assignments, session, prepared, &visible, parameters) else {
-            return Ok(None);
-        };
-        let keeps = target
-            .assigned_keys(assignments.iter().map(|(at, _)| *at))
-            .all(|at| new[at] == visible[at]);
+        let new = assigned(assignments, session, prepared, &visible, parameters)
+            .and_then(|mut new| target.generate(&mut new).map(|()| new));
+        let Ok(new) = new else { return Ok(None) };
+        let keeps = target.assigned_keys(0..new.len()).all(|at| new[at] == visible[at]);
         Ok(keeps.then_some(found.version))
     }
 

@@ -165,7 +165,7 @@ impl PointKey {
         Ok(Some(key.into()))
     }
 
-    /// The row, as the block's snapshot or the newest state has it.
+    /// The row, as a held snapshot or the newest state has it.
     pub(super) async fn read(
         &self,
         session: &SessionState,
@@ -180,8 +180,7 @@ impl PointKey {
             crate::usage::count_lookup(target, partition, own.is_some());
             return Ok(own);
         }
-        let context =
-            session.reading(target.version, session.transaction.read_at()).at_group(group);
+        let context = session.statement_reading(target.version).at_group(group);
         let (cache, stale) = (&session.coordinator.row_cache, context.follower_snapshot());
         if let Some(found) = stale.and_then(|at| cache.get(at, target.table.storage, &key)) {
             return Ok(found);

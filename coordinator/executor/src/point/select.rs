@@ -79,8 +79,7 @@ impl PointSelect {
         parameters: &[Datum],
     ) -> Result<Option<StatementResult>, Report> {
         if session
-            .transaction
-            .snapshot()
+            .held_snapshot()
             .is_some_and(|snapshot| self.key.target.map.origin_at(snapshot.at()).is_some())
         {
             return Ok(None);

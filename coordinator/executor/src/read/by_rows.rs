@@ -1,5 +1,7 @@
 //! One execution of a bound plan: chooses its plan ([`row_plan`]), and runs it.
 
+pub(crate) mod paced;
+
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -50,6 +52,8 @@ pub(crate) enum Wanted {
     /// In whatever form costs least.
     Rows,
     Batches,
+    /// As batches, for a statement that writes them.
+    Written,
     /// As batches, for a cursor: a costly plan starts only when they are asked for.
     Deferred,
     /// As batches, with the plan as text.
@@ -106,6 +110,7 @@ impl<'a> ByRows<'a> {
                 reorders_joins: planning.joins().reorders,
                 executor: planning.executor,
                 vectors: planning.vectors,
+                feeds_writes: wanted == Wanted::Written,
             };
             (
                 Arc::clone(bound.schema()),
@@ -193,7 +198,7 @@ impl<'a> ByRows<'a> {
             .as_ref()
             .and(session.transaction.snapshot())
             .map(|_| coordinator.state());
-        let read = &session.reading(catalog.version(), session.transaction.read_at());
+        let read = &session.statement_reading(catalog.version());
         let reader = Reader {
             catalog,
             committed: committed.as_deref(),

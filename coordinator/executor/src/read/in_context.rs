@@ -70,14 +70,19 @@ impl<'a> InContext<'a> {
         }
     }
 
-    /// The rows that an execution has left. The snapshot is kept as long as they are read.
-    pub(super) fn rest(self, plan: Arc<Plan>, running: Running) -> ResultStream {
-        let owned = InContext {
+    /// The same without a borrow of the statement.
+    pub(super) fn into_owned(self) -> InContext<'static> {
+        InContext {
             bound: Cow::Owned(self.bound.into_owned()),
             types: self.types.into_owned().into(),
             parameters: self.parameters.into_owned().into(),
             ..self
-        };
+        }
+    }
+
+    /// The rows that an execution has left. The snapshot is kept as long as they are read.
+    pub(super) fn rest(self, plan: Arc<Plan>, running: Running) -> ResultStream {
+        let owned = self.into_owned();
         let next = |mut state: Box<(InContext<'static>, Arc<Plan>, Running)>| async move {
             let (statement, plan, running) = &mut *state;
             if running.is_done() {

@@ -1,6 +1,7 @@
 //! Rows that a statement's plans read and the coordinator has: what its WITH parts returned, and
 //! what it is about to write.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -16,9 +17,8 @@ use query::memory::batch_sizes::total_bytes;
 use query::memory::{Reservation, batch_bytes};
 
 use crate::prepared::Prepared;
-use crate::read::by_rows;
-use crate::read::parts::Parts;
-use crate::read::select::rows_of_plan;
+use crate::read::select::{run_plan, run_source};
+use crate::read::source::Source;
 use crate::result::Rows;
 use crate::result::buffer::batch_of;
 use crate::result::stream::{ResultStream, batch_rows};
@@ -98,29 +98,30 @@ impl<'a> PlanInputs<'a> {
         session: &mut SessionState,
         plan: &LogicalQuery,
     ) -> Result<ResultStream, Report> {
-        by_rows::batches(self.start(session, plan, None).await?)
+        let plan = self.with_parts(plan);
+        run_plan(session, &self.context, self.prepared, &plan, self.parameters).await
     }
 
-    /// The same for a caller that also takes values of these types.
-    pub(crate) async fn parts(
-        &self,
-        session: &mut SessionState,
-        plan: &LogicalQuery,
-        types: &[SqlType],
-    ) -> Result<Parts, Report> {
-        Parts::of(self.start(session, plan, Some(types)).await?)
-    }
-
-    async fn start(
+    /// Starts the plan whose rows are written. The caller may also take values of `value_types`.
+    /// It says whether it `locks_rows`.
+    pub(crate) async fn source(
         &self,
         session: &mut SessionState,
         plan: &LogicalQuery,
         value_types: Option<&[SqlType]>,
-    ) -> Result<Rows, Report> {
-        let filled = (!self.parts.is_empty()).then(|| plan.with_rows(&self.parts));
-        let plan = filled.as_ref().unwrap_or(plan);
-        rows_of_plan(session, &self.context, self.prepared, plan, self.parameters, value_types)
-            .await
+        locks_rows: bool,
+    ) -> Result<Source, Report> {
+        if self.prepared.bound.calls_routines {
+            session.open_statement_block();
+        }
+        run_source(session, self, &self.with_parts(plan), value_types, locks_rows).await
+    }
+
+    fn with_parts<'p>(&self, plan: &'p LogicalQuery) -> Cow<'p, LogicalQuery> {
+        match self.parts.is_empty() {
+            true => Cow::Borrowed(plan),
+            false => Cow::Owned(plan.with_rows(&self.parts)),
+        }
     }
 
     /// All rows of a plan, as values of these types.

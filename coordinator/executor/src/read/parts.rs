@@ -15,7 +15,7 @@ use futures::StreamExt;
 
 use crate::read::by_rows;
 use crate::result::Rows;
-use crate::result::stream::ResultStream;
+use crate::result::stream::{ResultStream, batch_rows};
 
 /// The table, key and version of a row.
 pub(crate) type Identity = (Oid, Bytes, Timestamp);
@@ -110,6 +110,17 @@ impl Part {
                 let kept = rows[start..].iter().zip(keep).filter(|(_, is_kept)| *is_kept);
                 Ok(Self::Values(kept.map(|(row, _)| row.clone()).collect()))
             }
+        }
+    }
+
+    /// All its rows, as values of these types.
+    pub(crate) fn into_rows(self, types: &[SqlType]) -> Result<Vec<Vec<Datum>>, Report> {
+        match self {
+            Self::Batch(batch) => {
+                let mut rows = Vec::new();
+                batch_rows(&batch, types, &mut rows).map(|()| rows)
+            }
+            Self::Values(rows) => Ok(rows),
         }
     }
 

@@ -18,7 +18,9 @@ use txn::snapshots::Snapshot;
 use crate::footprint::Footprint;
 use crate::prepared::Prepared;
 use crate::read::by_rows::{self, ByRows, Wanted};
+use crate::read::local_rows::PlanInputs;
 use crate::read::parts::Parts;
+use crate::read::source::Source;
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
@@ -111,8 +113,7 @@ pub(crate) fn with_transition_tables<'p>(
     if tables.is_empty() { Cow::Borrowed(plan) } else { Cow::Owned(plan.with_rows(tables)) }
 }
 
-/// What the plans of one statement share: a snapshot (the block's, or a new one), the catalog
-/// state, the settings.
+/// What the plans of one statement share: a snapshot, the catalog state, the settings.
 pub(crate) async fn statement_context(
     session: &SessionState,
     view: &Arc<SchemaView>,
@@ -147,22 +148,21 @@ fn context_at(
     })
 }
 
-/// The snapshot that a statement reads at (the block's, or a new one), and how requests name it.
+/// The snapshot that a statement reads at (a held one, or a new one), and how requests name it.
 pub(crate) async fn read_context(
     session: &SessionState,
     catalog_version: CatalogVersion,
 ) -> Result<(Arc<Snapshot>, Reading), Report> {
+    if let Some(held) = session.held_snapshot() {
+        return Ok((held, session.statement_reading(catalog_version)));
+    }
     let coordinator = &session.coordinator;
-    let snapshot = match session.transaction.snapshot() {
-        Some(kept) => Arc::clone(kept),
-        // The timestamps of its own schema changes are in no published state.
-        None if session.schema_changes.is_some() => {
-            coordinator.snapshots.keep(coordinator.timestamp().await?)
-        }
-        None => coordinator.snapshots.keep(coordinator.statement_timestamp().await?),
+    // The timestamps of its own schema changes are in no published state.
+    let at = match session.schema_changes {
+        Some(_) => coordinator.timestamp().await?,
+        None => coordinator.statement_timestamp().await?,
     };
-    let at = ReadAt::Snapshot(snapshot.at());
-    Ok((snapshot, session.reading(catalog_version, at)))
+    Ok((coordinator.snapshots.keep(at), session.reading(catalog_version, ReadAt::Snapshot(at))))
 }
 
 /// Runs one of a statement's plans in its context.
@@ -173,25 +173,33 @@ pub(crate) async fn run_plan(
     plan: &LogicalQuery,
     parameters: &[Datum],
 ) -> Result<ResultStream, Report> {
-    by_rows::batches(rows_of_plan(session, context, prepared, plan, parameters, None).await?)
-}
-
-/// The same for a caller that also takes values, of `value_types`.
-pub(super) async fn rows_of_plan(
-    session: &mut SessionState,
-    context: &Arc<StatementContext>,
-    prepared: &Prepared,
-    plan: &LogicalQuery,
-    parameters: &[Datum],
-    value_types: Option<&[SqlType]>,
-) -> Result<Rows, Report> {
     let filled = with_transition_tables(session, plan);
     let arguments = (prepared.bound.parameters.as_slice(), parameters);
     let by_rows = ByRows::of(session, prepared, &filled, arguments, Wanted::Batches);
-    observed(session, context, by_rows.or_values(value_types)).await
+    by_rows::batches(observed(session, context, by_rows).await?)
 }
 
-/// The same at a new snapshot, for a plan that may have more parameters than its statement.
+/// The same for a plan whose rows are written. The caller may also take values, of `value_types`.
+pub(super) async fn run_source(
+    session: &mut SessionState,
+    given: &PlanInputs<'_>,
+    plan: &LogicalQuery,
+    value_types: Option<&[SqlType]>,
+    locks_rows: bool,
+) -> Result<Source, Report> {
+    let (prepared, filled) = (given.prepared, with_transition_tables(session, plan));
+    let arguments = (prepared.bound.parameters.as_slice(), given.parameters);
+    let mut by_rows =
+        ByRows::of(session, prepared, &filled, arguments, Wanted::Written).or_values(value_types);
+    if prepared.bound.calls_routines
+        && let Some(run) = Box::pin(by_rows.paced(session, &given.context)).await?
+    {
+        return Ok(Source::paced(session, run, locks_rows));
+    }
+    Parts::of(observed(session, &given.context, by_rows).await?).map(Source::Plain)
+}
+
+/// Runs a plan in a context of its own. It may have more parameters than its statement.
 pub(crate) async fn run_anew(
     session: &mut SessionState,
     prepared: &Prepared,

@@ -1,12 +1,13 @@
 //! How deep a session is in calls of user-defined functions and triggers.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 
+use crate::routine_calls::function_call::FunctionSnapshot;
 use crate::write::unsent::Lent;
 
 /// How deep functions may call each other.
@@ -20,14 +21,23 @@ pub struct CallStack {
     pub steps: Vec<Oid>,
     /// How many of the running functions are triggers'.
     pub trigger_depth: i32,
+    /// The unsent writes of the statement that runs the functions.
     pub(crate) lent: Lent,
+    /// What the running function reads, unless it is volatile.
+    pub(crate) snapshot: Weak<FunctionSnapshot>,
+    /// How many statements of functions could have seen, or changed, their caller's rows.
+    pub(crate) statements: u64,
     depth: Arc<AtomicUsize>,
 }
 
 impl CallStack {
     /// Whether a function runs.
     pub fn is_running(&self) -> bool {
-        self.depth.load(Ordering::Relaxed) > 0
+        self.depth() > 0
+    }
+
+    pub(crate) fn depth(&self) -> usize {
+        self.depth.load(Ordering::Relaxed)
     }
 
     /// Goes one level deeper, unless there are too many.

@@ -26,6 +26,8 @@ pub struct StatementState {
     pub(crate) may_commit: bool,
     /// The `xmin` of the rows that it writes, if it returns that.
     pub(crate) stamp: Option<u32>,
+    /// The running attempt at it.
+    pub(crate) attempt: crate::execute::attempt::Attempt,
     /// What its plans need to call its locking queries.
     pub(crate) locking: Option<Box<crate::locks::called_locking::CalledLocking>>,
 }

@@ -1,7 +1,5 @@
 //! The triggers BEFORE each row. They see the statement's earlier rows ([`Unsent`]).
 
-use bytes::Bytes;
-use catalog::objects::routines::Volatility;
 use common::datum::Datum;
 use common::error::Report;
 use schema::target_table::TargetTable;
@@ -9,6 +7,7 @@ use schema::target_table::TargetTable;
 use super::firing::{Firing, Relation};
 use super::{Event, fire, is_assigned};
 use crate::session::SessionState;
+use crate::write::found_rows::HeldRow;
 use crate::write::unsent::Unsent;
 
 /// Whether a table has such triggers for an event.
@@ -22,39 +21,40 @@ pub(crate) async fn insert_row(
     session: &mut SessionState,
     target: &TargetTable,
     new: Vec<Datum>,
-    unsent: &mut Unsent,
 ) -> Result<Option<Vec<Datum>>, Report> {
-    if target.table.triggers.is_empty() {
+    if !fires_before(session, target, Event::Insert) {
         return Ok(Some(new));
     }
-    Box::pin(before_row(session, target, Event::Insert, None, Some(new), unsent)).await
+    Box::pin(before_row(session, target, Event::Insert, None, Some(new))).await
 }
 
-/// The visible row that a stored one, given with its key, is changed to; `None`: it stays as it is.
+/// The visible row that a stored one is changed to; `None`: it stays as it is.
 pub(crate) async fn update_row(
     session: &mut SessionState,
     target: &TargetTable,
-    old: (&Bytes, &[Datum]),
+    old: &HeldRow<'_>,
     new: Vec<Datum>,
-    unsent: &mut Unsent,
+    unsent: &Unsent,
 ) -> Result<Option<Vec<Datum>>, Report> {
-    if target.table.triggers.is_empty() && !unsent.may_be_outdated {
+    if !fires_before(session, target, Event::Update) {
         return Ok(Some(new));
     }
-    Box::pin(before_row(session, target, Event::Update, Some(old), Some(new), unsent)).await
+    unsent.require_unchanged(target, &old.key, "updated")?;
+    Box::pin(before_row(session, target, Event::Update, Some(old.stored), Some(new))).await
 }
 
 /// Whether a stored row is deleted.
 pub(crate) async fn delete_row(
     session: &mut SessionState,
     target: &TargetTable,
-    old: (&Bytes, &[Datum]),
-    unsent: &mut Unsent,
+    old: &HeldRow<'_>,
+    unsent: &Unsent,
 ) -> Result<bool, Report> {
-    if target.table.triggers.is_empty() && !unsent.may_be_outdated {
+    if !fires_before(session, target, Event::Delete) {
         return Ok(true);
     }
-    let row = Box::pin(before_row(session, target, Event::Delete, Some(old), None, unsent)).await?;
+    unsent.require_unchanged(target, &old.key, "updated")?;
+    let row = Box::pin(before_row(session, target, Event::Delete, Some(old.stored), None)).await?;
     Ok(row.is_some())
 }
 
@@ -62,16 +62,12 @@ async fn before_row(
     session: &mut SessionState,
     target: &TargetTable,
     event: Event,
-    stored: Option<(&Bytes, &[Datum])>,
+    stored: Option<&[Datum]>,
     mut new: Option<Vec<Datum>>,
-    unsent: &mut Unsent,
 ) -> Result<Option<Vec<Datum>>, Report> {
-    let old = stored.map(|(_, row)| target.visible_of(row));
+    let old = stored.map(|row| target.visible_of(row));
     if session.statement.ignores_row_events {
         return Ok(new.or(old));
-    }
-    if let Some(stored) = stored {
-        unsent.require_unchanged(session, target, stored, "updated").await?;
     }
     for trigger in &target.table.triggers {
         if !(trigger.is_row && trigger.is_before && event.fires(trigger, session))
@@ -86,24 +82,11 @@ async fn before_row(
             old: old.as_deref(),
             new: new.as_deref(),
         };
-        // A STABLE function is not meant to see what its statement writes.
-        let sees_writes = session
-            .state()
-            .routine(trigger.function)
-            .is_some_and(|function| function.volatility == Volatility::Volatile);
-        let returned = match sees_writes {
-            true => unsent.fire(session, &firing).await?,
-            false => fire(session, &firing).await?,
-        };
-        match returned {
+        match fire(session, &firing).await? {
             Some(row) if event != Event::Delete => new = Some(row),
             Some(_) => {}
             None => return Ok(None),
         }
-    }
-    if let Some(stored) = stored {
-        let action = if event == Event::Delete { "deleted" } else { "updated" };
-        unsent.require_unchanged(session, target, stored, action).await?;
     }
     Ok(new.or(old))
 }

@@ -9,28 +9,24 @@ use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;
 use compiler::bound::{BoundInsert, RowCheckKind};
-use futures::StreamExt;
 use schema::target_table::TargetTable;
-use schema::target_tree::TargetTree;
-use txn::transaction::{Committed, Transaction, WriteInFlight, commit_statement};
+use schema::target_tree::{Member, TargetTree};
+use txn::transaction::WriteInFlight;
 
 use super::returning::Versions;
 use crate::constraints::foreign_keys;
 use crate::prepared::Prepared;
 use crate::read::local_rows::PlanInputs;
-use crate::read::select::{run_plan, statement_context};
-use crate::result::stream::batch_rows;
+use crate::read::select::statement_context;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::routine_calls::answering;
 use crate::session::SessionState;
 use crate::triggers::before_row::insert_row;
-use crate::write::on_conflict::{self, Upsert};
+use crate::write::on_conflict::{Touched, Upsert};
 use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
 use crate::write::unsent::{Unsent, refused};
 
-/// Writes that are kept before they flow to their owners.
-pub(crate) const WRITE_SET_BYTES_MAX: usize = 8 << 20;
 /// Triggers may send the writes before they are many. The events of so many rows are still checked
 /// against their limit.
 const ROWS_BETWEEN_SENDS_MAX: u64 = 65_536;
@@ -110,23 +106,39 @@ pub(crate) async fn add_row(
     (checks, kind): (&RowChecks<'_>, &RowCheckKind),
     row_ids: &mut RowIds,
     named: Vec<Datum>,
-    unsent: &mut Unsent,
+    unsent: &Unsent,
 ) -> Result<Option<Added>, Report> {
     common::tasks::interrupt::tick();
     let member = targets.route(&named, session.settings.format())?;
     let target = &member.target;
-    let Some(mut visible) = insert_row(session, target, member.placed(named), unsent).await? else {
+    let Some(mut visible) = insert_row(session, target, member.placed(named)).await? else {
         return Ok(None);
     };
     checks.complete(session, member, kind, &mut visible).await?;
     checks.check_views(session, member, &visible).await?;
     let (key, stored) = row_ids.stored(session, target, visible).await?;
-    let writes = &mut unsent.writes;
-    writes.stamp = session.statement.stamp;
-    answering(session, target, |_| target.add_insert(writes, key.clone(), &stored)).await?;
+    add_insert(session, target, &key, &stored, unsent).await?;
     let is_all_visible = stored.len() == target.visible.len();
     let row = member.shown(if is_all_visible { stored } else { target.visible_of(&stored) });
     Ok(Some(Added { table: target.table.oid, row, old: None }))
+}
+
+/// Adds a stored row that has passed its checks.
+pub(crate) async fn add_insert(
+    session: &mut SessionState,
+    target: &TargetTable,
+    key: &bytes::Bytes,
+    stored: &[Datum],
+    unsent: &Unsent,
+) -> Result<(), Report> {
+    let stamp = session.statement.stamp;
+    answering(session, target, |_| {
+        unsent.with_writes(|writes| {
+            writes.stamp = stamp;
+            target.add_insert(writes, key.clone(), stored)
+        })
+    })
+    .await
 }
 
 /// The writing half of a statement that adds rows: INSERT and COPY.
@@ -134,9 +146,7 @@ pub(crate) struct RowWriter {
     targets: Arc<TargetTree>,
     unsent: Unsent,
     /// Whether user-defined code runs between the rows. It must not overtake a write.
-    runs_code: bool,
-    /// The statement's own transaction, once it has needed one outside a block.
-    own: Option<Transaction>,
+    pub runs_code: bool,
     /// What was sent last, while the next rows are made.
     in_flight: Option<WriteInFlight>,
     row_ids: RowIds,
@@ -146,20 +156,15 @@ pub(crate) struct RowWriter {
 
 impl RowWriter {
     /// A writer to a table.
-    pub(crate) fn new(targets: Arc<TargetTree>) -> Self {
+    pub(crate) fn new(session: &mut SessionState, targets: Arc<TargetTree>) -> Self {
+        let runs_code = |member: &Member| {
+            let mut triggers = member.target.table.triggers.iter();
+            member.target.calls_routines || triggers.any(|it| it.is_row && it.is_before)
+        };
         Self {
-            unsent: Unsent::new(&targets),
-            runs_code: targets.members().iter().any(|member| {
-                member.target.calls_routines
-                    || member
-                        .target
-                        .table
-                        .triggers
-                        .iter()
-                        .any(|trigger| trigger.is_row && trigger.is_before)
-            }),
+            unsent: Unsent::new(session, &targets),
+            runs_code: targets.members().iter().any(runs_code),
             targets,
-            own: None,
             in_flight: None,
             row_ids: RowIds::default(),
             count: 0,
@@ -179,13 +184,13 @@ impl RowWriter {
             (checks, &RowCheckKind::Inserted),
             &mut self.row_ids,
             visible,
-            &mut self.unsent,
+            &self.unsent,
         )
         .await?;
         self.count += u64::from(added.is_some());
         let is_due =
             self.runs_code && added.is_some() && self.count.is_multiple_of(ROWS_BETWEEN_SENDS_MAX);
-        if is_due || self.unsent.writes.bytes() >= WRITE_SET_BYTES_MAX {
+        if is_due || self.unsent.is_large() {
             // It is large, and this future is moved for each row.
             Box::pin(self.send(session)).await?;
         }
@@ -202,19 +207,12 @@ impl RowWriter {
     async fn send(&mut self, session: &mut SessionState) -> Result<(), Report> {
         self.settle(session).await?;
         let (version, wait) = (self.targets.version(), session.lock_wait());
-        let coordinator = Arc::clone(&session.coordinator);
-        let transaction = match session.transaction.transaction(&coordinator).await? {
-            Some(transaction) => transaction,
-            None => {
-                if self.own.is_none() {
-                    self.own = Some(Transaction::begin(&coordinator).await?);
-                }
-                self.own.as_mut().expect("it was set above")
-            }
-        };
-        session.statement.row_events.append(&mut self.unsent.writes.take_events());
-        let version = transaction.follow_moves(version, &mut self.unsent.writes, wait).await?;
-        self.in_flight = Some(transaction.begin_write(version, &mut self.unsent.writes, wait));
+        let mut writes = self.unsent.with_writes(std::mem::take);
+        self.unsent.return_events(session);
+        session.statement.row_events.append(&mut writes.take_events());
+        let transaction = self.unsent.transaction(session).await?;
+        let version = transaction.follow_moves(version, &mut writes, wait).await?;
+        self.in_flight = Some(transaction.begin_write(version, &mut writes, wait));
         if self.runs_code {
             self.settle(session).await?;
         }
@@ -223,25 +221,8 @@ impl RowWriter {
 
     /// Commits (outside a block) what was added.
     pub(crate) async fn finish(mut self, session: &mut SessionState) -> Result<u64, Report> {
-        let (version, wait) = (self.targets.version(), session.lock_wait());
-        if session.transaction.is_open() {
-            self.settle(session).await?;
-            session.statement.row_events.append(&mut self.unsent.writes.take_events());
-            self.unsent.send(session, None).await?;
-            return Ok(self.count);
-        }
         self.settle(session).await?;
-        let committed = match self.own.take() {
-            Some(own) => own.commit(version, &mut self.unsent.writes, wait).await?,
-            None => {
-                commit_statement(&session.coordinator, version, &mut self.unsent.writes, wait)
-                    .await?
-            }
-        };
-        match committed {
-            Committed::At(at) => session.last_commit = session.last_commit.max(at),
-            Committed::Refused(refusal) => refused(session, &self.targets, Some(refusal))?,
-        }
+        self.unsent.finish(session).await?;
         Ok(self.count)
     }
 }
@@ -262,19 +243,23 @@ pub(crate) async fn execute(
         .map(|r| Returning::compile_here(r, &types, parameter_types, session, &prepared.view))
         .transpose()?;
     let context = statement_context(session, &prepared.view).await?;
-    let given = PlanInputs::new(Arc::clone(&context), prepared, parameters);
-    let mut source = run_plan(session, &context, prepared, &bound.source, parameters).await?;
+    let given = PlanInputs::new(context, prepared, parameters);
     let checks = RowChecks::new(session, &types, &bound.checks, &given)?;
     let mut returned = Returned::new(returning.as_ref(), &given);
     let Outcome { count, rows } = if let Some(on_conflict) = &bound.on_conflict {
         let upsert = Upsert { targets: &targets, on_conflict, given: &given, checks: &checks };
-        on_conflict::insert(session, upsert, source, returned).await?
+        let mut unsent = Unsent::new(session, &targets);
+        let written = (&mut unsent, &mut Touched::default());
+        upsert.carry_out(session, &bound.source, written, &mut returned).await?;
+        let outcome = returned.finish(session).await?;
+        unsent.finish(session).await?;
+        outcome
     } else {
-        let mut writer = RowWriter::new(Arc::clone(&targets));
-        while let Some(batch) = source.next().await {
-            let mut rows = Vec::new();
-            batch_rows(&batch?, &types, &mut rows)?;
-            for visible in rows {
+        let mut writer = RowWriter::new(session, Arc::clone(&targets));
+        writer.runs_code |= prepared.bound.calls_routines;
+        let mut source = given.source(session, &bound.source, None, false).await?;
+        while let Some(part) = source.next(session).await? {
+            for visible in part.into_rows(&types)? {
                 if let Some(added) = writer.add(session, &checks, visible).await? {
                     let beside =
                         if returning.is_some() { added.given(&targets) } else { Vec::new() };

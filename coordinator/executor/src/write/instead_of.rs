@@ -107,22 +107,24 @@ impl Change<'_> {
                 )
             })
             .transpose()?;
-        let rows = given.rows(session, self.source, &self.types(&visible, &from)).await?;
+        let types = self.types(&visible, &from);
+        let mut source = given.source(session, self.source, None, false).await?;
         let mut returned = Returned::new(returning.as_ref(), given);
         let checks = RowChecks::new(session, &visible, self.checks, given)?;
-        for mut row in rows {
-            let Some(event) = self.event_of(&mut row, visible.len())? else { continue };
-            let (old, new, beside) = split(event, row, visible.len());
-            let Some(row) = instead_of(session, view, event, old.clone(), new).await? else {
-                continue;
-            };
-            let is_deleted = event == Event::Delete;
-            if !is_deleted {
-                checks.view_violation(session, &row).await?.map_or(Ok(()), Err)?;
+        while let Some(part) = source.next(session).await? {
+            for mut row in part.into_rows(&types)? {
+                let Some(event) = self.event_of(&mut row, visible.len())? else { continue };
+                let (old, new, beside) = split(event, row, visible.len());
+                let Some(row) = instead_of(session, view, event, old.clone(), new).await? else {
+                    continue;
+                };
+                let mut versions = [Some(&row[..]), None];
+                if event != Event::Delete {
+                    checks.view_violation(session, &row).await?.map_or(Ok(()), Err)?;
+                    versions = [old.as_deref(), Some(&row[..])];
+                }
+                returned.add(session, versions, &beside).await?;
             }
-            let versions =
-                if is_deleted { [Some(&row[..]), None] } else { [old.as_deref(), Some(&row[..])] };
-            returned.add(session, versions, &beside).await?;
         }
         returned.finish(session).await
     }

@@ -1,111 +1,207 @@
-//! What MERGE does with the rows of its plan ([`BoundMerge`](compiler::bound::BoundMerge)).
+//! What MERGE does with the rows of its plan ([`BoundMerge`]).
 
 use arrow::array::RecordBatch;
-use bytes::Bytes;
 use common::columns;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
+use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use compiler::bound::{MergeAction, ROW_IDENTITY};
-use futures::StreamExt;
-use logical::LogicalQuery;
+use compiler::bound::{BoundMerge, MergeAction, ROW_IDENTITY, RowCheckKind};
 use query::memory::Spool;
+use rpc::worker_api::LockMode;
 use schema::target_tree::TargetTree;
 
 use crate::read::local_rows::PlanInputs;
 use crate::read::parts::Part;
 use crate::session::SessionState;
-use crate::triggers::before_row::delete_row;
-use crate::write::found_rows::{FoundRows, RowToChange, SpooledRows, selected};
+use crate::write::found_rows::{
+    AssignedKeys, FoundRows, HeldRow, RowToChange, SpooledRows, selected,
+};
+use crate::write::insert::{RowIds, add_row};
+use crate::write::on_conflict::Touched;
+use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
 use crate::write::unsent::Unsent;
-use crate::write::update_delete::{add_removal, write_changed};
+use crate::write::update_delete::{remove, write_changed};
 
-/// What there is to do.
-pub(crate) struct Merge {
+/// What MERGE does to a matched row, in the words of an error.
+const ACTION: &str = "updated or deleted";
+
+/// A MERGE at work.
+struct Merge<'a> {
+    targets: &'a TargetTree,
+    /// The types of the visible columns, and of what RETURNING is given beside them.
+    visible: &'a [SqlType],
+    from: &'a [SqlType],
+    keys: AssignedKeys<'a>,
+    checks: RowChecks<'a>,
+    returned: Returned<'a>,
+    row_ids: RowIds,
+    /// Whether user-defined code can observe the order of the rows. Otherwise the new rows come
+    /// last, when the keys that the statement frees are free.
+    keeps_order: bool,
+}
+
+/// Rows of the plan that are locked and written together.
+struct MergeRows {
     /// The rows to update or delete, each with its action, its new visible columns, and what
     /// RETURNING is given beside them.
-    pub matched: FoundRows,
-    /// The rows to insert, each with what RETURNING is given beside it.
-    pub new: SpooledRows,
+    matched: FoundRows,
+    /// The rows to insert, each with what RETURNING is given beside it, and their number.
+    new: Spool,
+    inserted: usize,
     /// For each matched row, how many rows to insert the plan gave before it.
-    pub inserted_before: Vec<usize>,
+    inserted_before: Vec<usize>,
 }
 
 /// A row that was changed: its table, and its visible columns before and after.
-pub(crate) type Merged = (Oid, [Option<Vec<Datum>>; 2]);
+type Merged = (Oid, [Option<Vec<Datum>>; 2]);
 
-impl Merge {
-    /// Runs the plan. `touch` is called with each row of the target that is to be changed.
-    pub(crate) async fn find(
-        session: &mut SessionState,
-        given: &PlanInputs<'_>,
-        (visible, from): (&[SqlType], &[SqlType]),
-        source: &LogicalQuery,
-        mut touch: impl FnMut(Oid, &Bytes) -> Result<(), Report>,
-    ) -> Result<Self, Report> {
-        let action_at = ROW_IDENTITY + visible.len();
-        let values = [visible, from].concat();
-        let mut matched = FoundRows::new([&[Scalar::Int4.into()], values.as_slice()].concat());
-        let (mut new, mut inserted, mut inserted_before) = (Spool::default(), 0, Vec::new());
-        let mut batches = given.batches(session, source).await?;
-        while let Some(batch) = batches.next().await {
-            let batch = batch?;
-            let actions = actions(&batch, action_at)?;
-            matched.add(
-                Part::Batch(batch.clone()),
-                action_at,
-                |_, row, table, key| match actions[row] {
-                    MergeAction::Nothing | MergeAction::Insert => Ok(false),
-                    _ => touch(table, key).map(|()| true),
-                },
-            )?;
-            for action in &actions {
-                match action {
-                    MergeAction::Insert => inserted += 1,
-                    MergeAction::Update | MergeAction::Delete => inserted_before.push(inserted),
-                    MergeAction::Nothing => {}
+/// Runs the plan, and changes the rows.
+pub(crate) async fn carry_out(
+    session: &mut SessionState,
+    given: &PlanInputs<'_>,
+    bound: &BoundMerge,
+    targets: &TargetTree,
+    (unsent, touched): (&mut Unsent, &mut Touched),
+) -> Result<Outcome, Report> {
+    let (prepared, visible) = (given.prepared, targets.root().visible_types());
+    let from = bound.returning.as_ref().map_or(&[][..], |list| &list.from_types);
+    let compile = |list| {
+        Returning::compile_here(list, &visible, &prepared.bound.parameters, session, &prepared.view)
+    };
+    let returning = bound.returning.as_ref().map(compile).transpose()?;
+    let mut source = given.source(session, &bound.source, None, true).await?;
+    let mut merge = Merge {
+        targets,
+        visible: &visible,
+        from,
+        keys: AssignedKeys::new(targets, &visible, &bound.assigned),
+        checks: RowChecks::new(session, &visible, &bound.checks, given)?,
+        returned: Returned::new(returning.as_ref(), given),
+        row_ids: RowIds::default(),
+        keeps_order: prepared.bound.calls_routines
+            || targets.members().iter().any(|member| !member.target.table.triggers.is_empty()),
+    };
+    let mut is_done = false;
+    while !is_done {
+        let mut rows = MergeRows {
+            matched: FoundRows::new([&[Scalar::Int4.into()], visible.as_slice(), from].concat()),
+            new: Spool::default(),
+            inserted: 0,
+            inserted_before: Vec::new(),
+        };
+        is_done = true;
+        while is_done && let Some(part) = source.next(session).await? {
+            merge.sort_out(&part.into_batch()?, &mut rows, touched)?;
+            is_done = !source.is_paced();
+        }
+        merge.write(session, rows, unsent).await?;
+    }
+    merge.returned.finish(session).await
+}
+
+impl Merge<'_> {
+    /// Adds rows of the plan to the matched ones or to the new ones.
+    fn sort_out(
+        &self,
+        batch: &RecordBatch,
+        rows: &mut MergeRows,
+        touched: &mut Touched,
+    ) -> Result<(), Report> {
+        let action_at = ROW_IDENTITY + self.visible.len();
+        let actions = actions(batch, action_at)?;
+        rows.matched.add(Part::Batch(batch.clone()), action_at, |part, row, table, key| {
+            let mode = match actions[row] {
+                MergeAction::Nothing | MergeAction::Insert => return Ok(None),
+                MergeAction::Delete => LockMode::ForUpdate,
+                MergeAction::Update => self.keys.lock_mode(part, row, table, action_at + 1)?,
+            };
+            if touched.insert((table, key.clone()))? { Ok(Some(mode)) } else { Err(second_time()) }
+        })?;
+        for action in &actions {
+            match action {
+                MergeAction::Insert => rows.inserted += 1,
+                MergeAction::Update | MergeAction::Delete => {
+                    rows.inserted_before.push(if self.keeps_order { rows.inserted } else { 0 });
                 }
-            }
-            if actions.contains(&MergeAction::Insert) {
-                let is_inserted =
-                    actions.iter().map(|action| *action == MergeAction::Insert).collect();
-                new.push(selected(
-                    &batch,
-                    is_inserted,
-                    action_at + 1..action_at + 1 + values.len(),
-                )?)?;
+                MergeAction::Nothing => {}
             }
         }
-        Ok(Self { matched, new: SpooledRows::new(new, values), inserted_before })
+        if !actions.contains(&MergeAction::Insert) {
+            return Ok(());
+        }
+        let is_inserted = actions.iter().map(|action| *action == MergeAction::Insert).collect();
+        let width = self.visible.len() + self.from.len();
+        rows.new.push(selected(batch, is_inserted, action_at + 1..action_at + 1 + width)?)
     }
 
-    /// Adds the change of a locked row, and returns its table and the row before and after;
-    /// `None`: a trigger has left it as it is.
-    pub(crate) async fn add(
+    /// Locks the matched rows, and writes all.
+    async fn write(
+        &mut self,
         session: &mut SessionState,
-        targets: &TargetTree,
-        checks: &RowChecks<'_>,
-        mut row: RowToChange,
+        rows: MergeRows,
         unsent: &mut Unsent,
-    ) -> Result<Option<Merged>, Report> {
-        let member = targets.member(row.table)?;
-        let old = member.target.decode(&row.old)?;
-        let new = row.values.split_off(1);
-        let shown = Some(member.shown(member.target.visible_of(&old)));
-        if action_of(&row.values[0])? == MergeAction::Update {
-            let added =
-                write_changed(session, targets, member, checks, (row.key, &old, new), unsent)
-                    .await?;
-            return Ok(added.map(|added| (added.table, [shown, Some(added.row)])));
+    ) -> Result<(), Report> {
+        let (targets, width) = (self.targets, self.visible.len());
+        let mut locked = rows.matched.lock(session, unsent, targets, ACTION).await?;
+        let mut new = SpooledRows::new(rows.new, [self.visible, self.from].concat());
+        let (mut due, mut inserted) = (rows.inserted_before.into_iter().peekable(), 0);
+        loop {
+            let next =
+                if due.peek().is_none_or(|due| inserted < *due) { new.next_row()? } else { None };
+            let (changed, mut given) = if let Some(mut row) = next {
+                let (given, checks) =
+                    (row.split_off(width), (&self.checks, &RowCheckKind::Inserted));
+                inserted += 1;
+                let added =
+                    add_row(session, targets, checks, &mut self.row_ids, row, unsent).await?;
+                (added.map(|added| (added.table, [None, Some(added.row)])), given)
+            } else if due.next().is_some() {
+                let Some(mut row) = locked.next_row()? else { continue };
+                let given = row.values.split_off(1 + width);
+                (change(session, targets, &self.checks, row, unsent).await?, given)
+            } else {
+                return Ok(());
+            };
+            if let Some((oid, [old, new])) = changed {
+                // After the action's name comes the row's table, which is known only now.
+                if let (Some(table), Some(Scalar::Oid)) =
+                    (given.last_mut(), self.from.last().map(|ty| ty.scalar))
+                {
+                    *table = Datum::Oid(oid.0);
+                }
+                self.returned.add(session, [old.as_deref(), new.as_deref()], &given).await?;
+            }
+            unsent.send_if_large(session).await?;
         }
-        if !delete_row(session, &member.target, (&row.key, &old), unsent).await? {
-            return Ok(None);
-        }
-        add_removal(&member.target, session, &row.key, &old, &mut unsent.writes).await?;
-        Ok(Some((row.table, [shown, None])))
     }
+}
+
+/// Adds the change of a locked row; `None`: a trigger has left it as it is.
+async fn change(
+    session: &mut SessionState,
+    targets: &TargetTree,
+    checks: &RowChecks<'_>,
+    mut row: RowToChange,
+    unsent: &Unsent,
+) -> Result<Option<Merged>, Report> {
+    let member = targets.member(row.table)?;
+    let stored = member.target.decode(&row.old)?;
+    let old = HeldRow { key: row.key, stored: &stored, mode: row.mode, action: ACTION };
+    let new = row.values.split_off(1);
+    let shown = Some(member.shown(member.target.visible_of(&stored)));
+    if action_of(&row.values[0])? == MergeAction::Update {
+        let added = write_changed(session, targets, member, checks, (old, new), unsent).await?;
+        return Ok(added.map(|added| (added.table, [shown, Some(added.row)])));
+    }
+    Ok(remove(session, &member.target, &old, unsent).await?.then_some((row.table, [shown, None])))
+}
+
+fn second_time() -> Report {
+    Report::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
+        .with_hint("Ensure that not more than one source row matches any one target row.")
 }
 
 fn actions(batch: &RecordBatch, column: usize) -> Result<Vec<MergeAction>, Report> {

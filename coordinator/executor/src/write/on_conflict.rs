@@ -7,7 +7,7 @@
 //! already, and all other keys may then refuse it as they refuse any new row.
 //!
 //! The rows are written in their order, each after its own BEFORE triggers. A row whose key a
-//! trigger has changed, or that a trigger may have written, is locked when it is its turn.
+//! trigger has changed, or that a function has written, is locked when it is its turn.
 
 mod do_update;
 
@@ -20,14 +20,14 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::SqlType;
-use compiler::bound::{OnConflict, RowCheckKind};
+use compiler::bound::{ConflictAction, OnConflict, RowCheckKind};
 use functions::sizes::row_bytes;
-use futures::StreamExt;
+use logical::LogicalQuery;
 use query::memory::{Reservation, batch_bytes};
 use rpc::worker_api::{FoundRow, LockMode, LockWait};
 use schema::isolation::concurrent_change;
 use schema::target_tree::{Member, TargetTree};
+use schema::write_set::WriteSet;
 use txn::transaction::Transaction;
 
 use self::do_update::DoUpdate;
@@ -35,15 +35,15 @@ use crate::constraints::exclusion;
 use crate::constraints::unique_keys::{KeySlot, UniqueKey, refuse_deferrable};
 use crate::locks::lock_rows::lock_rows;
 use crate::read::local_rows::PlanInputs;
-use crate::result::stream::{ResultStream, batch_rows};
 use crate::routine_calls::answering;
 use crate::session::SessionState;
 use crate::triggers::Event;
 use crate::triggers::before_row::{fires_before, insert_row, update_row};
-use crate::write::insert::{Added, RowIds, WRITE_SET_BYTES_MAX};
-use crate::write::returning::{Outcome, Returned};
+use crate::write::found_rows::HeldRow;
+use crate::write::insert::{Added, RowIds, add_insert};
+use crate::write::returning::Returned;
 use crate::write::row_checks::RowChecks;
-use crate::write::unsent::{Unsent, send, send_last, transaction_of};
+use crate::write::unsent::Unsent;
 use crate::write::update_delete::add_new_row;
 
 /// How often a row is tried when the row that it collides with comes and goes.
@@ -72,16 +72,6 @@ impl Touched {
     fn contains(&self, row: &(Oid, Bytes)) -> bool {
         self.rows.contains(row)
     }
-
-    /// The rows so far, for [`Self::restore`].
-    pub(crate) fn save(&self) -> HashSet<(Oid, Bytes)> {
-        self.rows.clone()
-    }
-
-    /// Forgets the rows that were noted since.
-    pub(crate) fn restore(&mut self, saved: &HashSet<(Oid, Bytes)>) {
-        self.rows.clone_from(saved);
-    }
 }
 
 /// An INSERT with ON CONFLICT.
@@ -93,66 +83,41 @@ pub(crate) struct Upsert<'a> {
     pub checks: &'a RowChecks<'a>,
 }
 
-/// Inserts the visible rows of a plan; `returned` is given those that were inserted or updated, as
-/// they are now.
-pub(crate) async fn insert(
-    session: &mut SessionState,
-    upsert: Upsert<'_>,
-    mut source: ResultStream,
-    mut returned: Returned<'_>,
-) -> Result<Outcome, Report> {
-    let types = upsert.targets.root().visible_types();
-    let first = next_rows(&mut source, &types).await?;
-    let mut own = None;
-    if !session.transaction.is_open() {
-        own = Some(Transaction::begin(&session.coordinator).await?);
-    }
-    let (mut unsent, mut touched) = (Unsent::new(upsert.targets), Touched::default());
-    // Some rows at a time are written before the next are looked at, which may collide with them.
-    let outcome = async {
-        let (mut rows, mut is_last) = first;
-        loop {
-            let written = (&mut unsent, &mut touched);
-            upsert.add(session, own.as_mut(), rows, written, &mut returned).await?;
-            if !is_last || unsent.writes.bytes() >= WRITE_SET_BYTES_MAX {
-                unsent.send(session, own.as_mut()).await?;
-            }
-            if is_last {
-                return returned.finish(session).await;
-            }
-            (rows, is_last) = next_rows(&mut source, &types).await?;
-        }
-    }
-    .await;
-    if outcome.is_ok() {
-        send_last(session, own, upsert.targets, &mut unsent.writes).await?;
-    } else if let Some(own) = own {
-        own.abort().await;
-    }
-    outcome
-}
-
-/// The next rows that are locked together, and whether they are the last.
-async fn next_rows(
-    source: &mut ResultStream,
-    types: &[SqlType],
-) -> Result<(Vec<Vec<Datum>>, bool), Report> {
-    let (mut rows, mut bytes) = (Vec::new(), 0);
-    while bytes < BATCHES_AT_ONCE * batch_bytes() {
-        let Some(batch) = source.next().await else { return Ok((rows, true)) };
-        let before = rows.len();
-        batch_rows(&batch?, types, &mut rows)?;
-        bytes += rows[before..].iter().map(|row| row_bytes(row)).sum::<usize>();
-    }
-    Ok((rows, false))
-}
-
 impl Upsert<'_> {
-    /// Locks what rows of the named table collide with, and adds what is to be written to `unsent`.
-    pub(crate) async fn add(
+    /// Inserts the visible rows of a plan; `returned` is given those that were inserted or updated,
+    /// as they are now.
+    pub(crate) async fn carry_out(
         self,
         session: &mut SessionState,
-        mut own: Option<&mut Transaction>,
+        plan: &LogicalQuery,
+        (unsent, touched): (&mut Unsent, &mut Touched),
+        returned: &mut Returned<'_>,
+    ) -> Result<(), Report> {
+        let types = self.targets.root().visible_types();
+        let mut source = self.given.source(session, plan, None, true).await?;
+        let mut is_done = false;
+        while !is_done {
+            let (mut rows, mut bytes) = (Vec::new(), 0);
+            is_done = true;
+            while is_done && let Some(part) = source.next(session).await? {
+                let more = part.into_rows(&types)?;
+                bytes += more.iter().map(|row| row_bytes(row)).sum::<usize>();
+                rows.extend(more);
+                is_done = !source.is_paced() && bytes < BATCHES_AT_ONCE * batch_bytes();
+            }
+            // These rows may collide with all that the statement has written before.
+            if !rows.is_empty() {
+                unsent.send(session).await?;
+            }
+            self.add(session, rows, (&mut *unsent, &mut *touched), returned).await?;
+        }
+        Ok(())
+    }
+
+    /// Locks what rows of the named table collide with, and adds what is to be written to `unsent`.
+    async fn add(
+        self,
+        session: &mut SessionState,
         rows: Vec<Vec<Datum>>,
         (unsent, touched): (&mut Unsent, &mut Touched),
         returned: &mut Returned<'_>,
@@ -172,18 +137,18 @@ impl Upsert<'_> {
         for (table, rows) in by_table {
             let mut proposed = Proposed::new(session, self, self.targets.member(table)?, rows)?;
             if !fires_before(session, &proposed.member.target, Event::Insert) {
-                proposed.lock_ahead(session, own.as_deref_mut()).await?;
+                proposed.lock_ahead(session, unsent).await?;
             }
             tables.insert(table, proposed);
         }
         for table in order {
             common::tasks::interrupt::tick();
             let Some(proposed) = tables.get_mut(&table) else { continue };
-            let next = proposed.add_next(session, own.as_deref_mut(), unsent, touched);
+            let next = proposed.add_next(session, unsent, touched);
             if let Some(added) = Box::pin(next).await? {
                 returned.add(session, added.versions(), &added.given(self.targets)).await?;
             }
-            unsent.writes.reserve()?;
+            unsent.with_writes(WriteSet::reserve)?;
         }
         Ok(())
     }
@@ -195,6 +160,8 @@ struct Proposed<'a> {
     member: &'a Member,
     arbiter: Option<Oid>,
     update: Option<DoUpdate<'a>>,
+    /// How the rows that they collide with are locked. Both modes keep out other writers.
+    mode: LockMode,
     /// The keys that decide on a conflict; `None` when nothing but the table's own key can collide.
     deciding: Option<Vec<UniqueKey<'a>>>,
     /// The visible rows whose turn has not come.
@@ -230,7 +197,25 @@ impl<'a> Proposed<'a> {
             .then(|| UniqueKey::all(&session.state(), target, arbiter))
             .transpose()?;
         let (row_ids, locked, inserted) = Default::default();
-        Ok(Self { upsert, member, arbiter, update, deciding, rows, row_ids, locked, inserted })
+        let assigned: Vec<usize> = match &upsert.on_conflict.action {
+            ConflictAction::Update { assignments, .. } => {
+                assignments.iter().map(|(at, _)| *at).collect()
+            }
+            ConflictAction::Nothing => Vec::new(),
+        };
+        let mode = target.lock_mode(member.positions_of(&assigned).into_iter());
+        Ok(Self {
+            upsert,
+            member,
+            arbiter,
+            update,
+            mode,
+            deciding,
+            rows,
+            row_ids,
+            locked,
+            inserted,
+        })
     }
 
     /// The key that a visible row will have unless a trigger changes it. A row without one gets its
@@ -249,12 +234,12 @@ impl<'a> Proposed<'a> {
     async fn lock_ahead(
         &mut self,
         session: &mut SessionState,
-        own: Option<&mut Transaction>,
+        unsent: &mut Unsent,
     ) -> Result<(), Report> {
         if self.deciding.is_some() {
             return Ok(());
         }
-        self.lock(session, own, self.expected_keys()).await
+        self.lock(session, unsent, self.expected_keys()).await
     }
 
     fn expected_keys(&self) -> Vec<Bytes> {
@@ -264,12 +249,12 @@ impl<'a> Proposed<'a> {
     async fn lock(
         &mut self,
         session: &mut SessionState,
-        own: Option<&mut Transaction>,
+        unsent: &mut Unsent,
         keys: Vec<Bytes>,
     ) -> Result<(), Report> {
         let (target, wait) = (&self.member.target, session.lock_wait());
-        let transaction = transaction_of(session, own).await?;
-        let found = lock_rows(transaction, target, keys.clone(), LockMode::ForUpdate, wait).await?;
+        let transaction = unsent.transaction(session).await?;
+        let found = lock_rows(transaction, target, keys.clone(), self.mode, wait).await?;
         self.locked.extend(keys.into_iter().zip(found));
         Ok(())
     }
@@ -278,35 +263,34 @@ impl<'a> Proposed<'a> {
     async fn add_next(
         &mut self,
         session: &mut SessionState,
-        mut own: Option<&mut Transaction>,
         unsent: &mut Unsent,
         touched: &mut Touched,
     ) -> Result<Option<Added>, Report> {
         let Some(row) = self.rows.pop_front() else { return Ok(None) };
-        let (member, targets) = (self.member, self.upsert.targets);
+        let member = self.member;
         let is_first = self.deciding.is_none() && self.locked.is_empty();
         let expected = is_first.then(|| self.expected_key(&row)).flatten();
-        let Some(mut row) = insert_row(session, &member.target, row, unsent).await? else {
+        let Some(mut row) = insert_row(session, &member.target, row).await? else {
             return Ok(None);
         };
         self.upsert.checks.complete(session, member, &RowCheckKind::Inserted, &mut row).await?;
         let (key, stored) = self.row_ids.stored(session, &member.target, row).await?;
         if let Some(deciding) = &self.deciding {
             let row = (key, stored.as_slice());
-            let added =
-                self.try_one(session, own.as_deref_mut(), deciding, row, unsent, touched).await?;
-            send(session, own, targets, &mut unsent.writes).await?;
+            let added = self.try_one(session, deciding, row, unsent, touched).await?;
+            unsent.send(session).await?;
             return Ok(added);
         }
         // Triggers that leave the first key as it is are expected to leave the others.
         let mut keys = if expected.as_ref() == Some(&key) { self.expected_keys() } else { vec![] };
-        if unsent.may_be_outdated {
-            send(session, own.as_deref_mut(), targets, &mut unsent.writes).await?;
+        let is_outdated = unsent.is_changed(&member.target, &key)?;
+        if is_outdated {
+            unsent.send(session).await?;
             self.inserted.remove(&key);
         }
-        if unsent.may_be_outdated || !self.locked.contains_key(&key) {
+        if is_outdated || !self.locked.contains_key(&key) {
             keys.push(key.clone());
-            self.lock(session, own, keys).await?;
+            self.lock(session, unsent, keys).await?;
         }
         match self.locked.get(&key).cloned().flatten() {
             Some(found) => self.update(session, (key, found), &stored, unsent, touched).await,
@@ -322,7 +306,6 @@ impl<'a> Proposed<'a> {
     async fn try_one(
         &self,
         session: &mut SessionState,
-        mut own: Option<&mut Transaction>,
         deciding: &[UniqueKey<'_>],
         (key, stored): (Bytes, &[Datum]),
         unsent: &mut Unsent,
@@ -334,7 +317,7 @@ impl<'a> Proposed<'a> {
                 deciding.iter().map(|unique| unique.slot(&key, stored)).collect()
             })
             .await?;
-            let transaction = transaction_of(session, own.as_deref_mut()).await?;
+            let transaction = unsent.transaction(session).await?;
             let Some(existing) = existing_row(transaction, deciding, slots, wait).await? else {
                 if self.update.is_none()
                     && Box::pin(exclusion::keeps_out(session, target, self.arbiter, stored)).await?
@@ -346,9 +329,9 @@ impl<'a> Proposed<'a> {
             if self.update.is_none() && session.transaction.bound().is_none() {
                 return Ok(None);
             }
-            let transaction = transaction_of(session, own.as_deref_mut()).await?;
+            let transaction = unsent.transaction(session).await?;
             let keys = vec![existing.clone()];
-            let locked = lock_rows(transaction, target, keys, LockMode::ForUpdate, wait).await?;
+            let locked = lock_rows(transaction, target, keys, self.mode, wait).await?;
             // Gone meanwhile: the row may be inserted after all.
             let Some(found) = locked.into_iter().next().flatten() else { continue };
             return self.update(session, (existing, found), stored, unsent, touched).await;
@@ -365,11 +348,10 @@ impl<'a> Proposed<'a> {
         unsent: &mut Unsent,
         touched: &mut Touched,
     ) -> Result<Added, Report> {
-        let (target, writes) = (&self.member.target, &mut unsent.writes);
+        let target = &self.member.target;
         let visible = target.visible_of(stored);
         self.upsert.checks.check_views(session, self.member, &visible).await?;
-        writes.stamp = session.statement.stamp;
-        answering(session, target, |_| target.add_insert(writes, key.clone(), stored)).await?;
+        add_insert(session, target, &key, stored, unsent).await?;
         touched.insert((target.table.oid, key))?;
         Ok(Added { table: target.table.oid, row: self.member.shown(visible), old: None })
     }
@@ -387,7 +369,7 @@ impl<'a> Proposed<'a> {
         let Some(update) = &self.update else { return Ok(None) };
         let (member, target) = (self.member, &self.member.target);
         let identity = (target.table.oid, key.clone());
-        if touched.contains(&identity) {
+        if touched.contains(&identity) || unsent.is_changed(target, &key)? {
             return Err(second_time());
         }
         let old = target.decode(&found.row)?;
@@ -397,7 +379,8 @@ impl<'a> Proposed<'a> {
             return Ok(None);
         };
         let new = member.placed(named);
-        let Some(mut new) = update_row(session, target, (&key, &old), new, unsent).await? else {
+        let held = HeldRow { key, stored: &old, mode: self.mode, action: "updated" };
+        let Some(mut new) = update_row(session, target, &held, new, unsent).await? else {
             return Ok(None);
         };
         if self.upsert.targets.is_declaratively_partitioned() && !target.is_home_of(&new)? {
@@ -409,8 +392,7 @@ impl<'a> Proposed<'a> {
             )
             .with_detail(detail));
         }
-        let (checks, writes) = (self.upsert.checks, &mut unsent.writes);
-        add_new_row(session, member, checks, (key, &old), &mut new, writes).await?;
+        add_new_row(session, member, self.upsert.checks, &held, &mut new, unsent).await?;
         touched.insert(identity)?;
         Ok(Some(Added {
             table: target.table.oid,

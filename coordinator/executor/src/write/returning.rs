@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use catalog::objects::routines::Volatility;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
 use compiler::bound::BoundReturning;
+use datafusion::logical_expr::Expr;
 use functions::context::{CatalogLookup, SessionSettings};
+use functions::routines::as_call;
 use functions::sizes::row_bytes;
 use logical::LogicalQuery;
 use query::memory::batch_bytes;
@@ -27,6 +30,9 @@ pub(crate) struct Returning {
     outputs: Vec<SqlType>,
     /// See [`BoundReturning::has_versions`].
     has_versions: bool,
+    /// Whether it calls a volatile user-defined function, which runs before the next row is
+    /// written.
+    is_paced: bool,
 }
 
 enum Evaluation {
@@ -48,7 +54,13 @@ impl Returning {
     ) -> Result<Self, Report> {
         let asks = bound.plan.is_none() && !bound.expressions.iter().all(is_immutable);
         let lookup = asks.then(|| session.catalog_lookup(view));
+        let is_volatile = |part: &Expr| {
+            let routine = as_call(part).and_then(|call| view.state().routine(call.invocation.oid));
+            routine.is_some_and(|routine| routine.volatility == Volatility::Volatile)
+        };
+        let is_paced = bound.plan.as_ref().is_some_and(|plan| plan.query().has_part(is_volatile));
         Self::compile(bound, visible, parameters, &session.expression_settings(), lookup)
+            .map(|compiled| Self { is_paced, ..compiled })
     }
 
     /// Compiles it over visible columns `t.<i>` and, for UPDATE … FROM and DELETE … USING,
@@ -64,7 +76,8 @@ impl Returning {
         let inputs = rows.iter().flat_map(|(_, types)| *types).copied().collect();
         let outputs = bound.columns.iter().map(|column| column.ty).collect();
         if let Some(plan) = &bound.plan {
-            return Ok(Self { how: Evaluation::Plan(plan.clone()), inputs, outputs, has_versions });
+            let how = Evaluation::Plan(plan.clone());
+            return Ok(Self { how, inputs, outputs, has_versions, is_paced: false });
         }
 
         let compiled =
@@ -84,6 +97,7 @@ impl Returning {
             inputs,
             outputs,
             has_versions,
+            is_paced: false,
         })
     }
 
@@ -179,7 +193,7 @@ impl<'a> Returned<'a> {
         };
         self.pending_bytes += row_bytes(&row);
         self.pending.push(row);
-        if self.pending_bytes >= batch_bytes() {
+        if returning.is_paced || self.pending_bytes >= batch_bytes() {
             Box::pin(self.flush(session)).await?;
         }
         Ok(())

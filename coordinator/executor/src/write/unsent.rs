@@ -1,12 +1,15 @@
-//! The writes that a statement has not sent yet, and how its BEFORE triggers come to see them.
+//! The writes that a statement has not sent yet, and how its functions and triggers see them.
 //!
-//! A statement sends its rows in batches, but a BEFORE row trigger must see the earlier ones. So
-//! the batch is lent to the session while the trigger runs, and is sent only if the trigger starts
-//! a statement that could read it, or sets a savepoint. A trigger that computes values, or that
-//! uses other tables, leaves the batch whole.
+//! A statement sends its rows in batches, but a volatile function must see the earlier ones, and
+//! must not be overwritten by them. So the batch is lent to the session for the whole statement,
+//! and is sent as soon as any function starts a statement that could read it. A function that
+//! computes values, or that uses other tables, leaves the batch whole.
 //!
-//! The batch is always sent outside of all statements and savepoints of the trigger. So no rollback
-//! inside the trigger undoes it, and no exception handler there catches its errors.
+//! The batch belongs to no savepoint of the function. So no rollback there undoes it, and no
+//! exception handler catches its errors.
+//!
+//! In the other direction, the statement writes no row that a function has written since the
+//! snapshot ([`Unsent::require_unchanged`]).
 
 use std::sync::{Arc, Weak};
 
@@ -16,103 +19,283 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use compiler::bound::BoundStatement;
+use parking_lot::Mutex;
 use rpc::worker_api::LockMode;
 use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
 use schema::target_tree::TargetTree;
 use schema::write_set::{Refusal, RowEvent, WriteSet};
-use tokio::sync::Mutex;
+use txn::transaction::row_watch::RowWatch;
 use txn::transaction::{Committed, Transaction};
 
+use crate::execute::attempt::{self, only_reads};
 use crate::footprint::Footprint;
 use crate::hosts::Running;
-use crate::locks::lock_rows::lock_rows;
+use crate::locks::lock_rows::lock_each_tree_row;
 use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
-use crate::triggers::firing::Firing;
 
-/// The writes of one part of a statement, with the tables that they go to.
-pub(crate) type PartWrites = (Arc<TargetTree>, WriteSet);
+/// Writes that are kept before they flow to their owners.
+pub(crate) const WRITE_SET_BYTES_MAX: usize = 8 << 20;
 
 /// What a statement has written and not sent.
 pub(crate) struct Unsent {
-    pub targets: Arc<TargetTree>,
-    pub writes: WriteSet,
-    /// Of the statement's earlier parts, in their order.
-    pub earlier: Vec<PartWrites>,
-    /// Whether a trigger has run a statement or set a savepoint. Then the statement cannot simply
-    /// start again.
-    pub has_effects: bool,
-    /// Whether a trigger may have changed rows since the statement locked them.
-    pub may_be_outdated: bool,
+    batch: Arc<Mutex<Batch>>,
+    watch: Option<Arc<RowWatch>>,
+    /// The transaction of a statement outside a block, once it has needed one. Such a statement
+    /// runs no user-defined code.
+    own: Option<Transaction>,
+}
+
+/// The part of it that functions can reach.
+struct Batch {
+    /// The writes of the statement's finished parts, in their order.
+    earlier: Vec<PartWrites>,
+    current: PartWrites,
+    watch: Option<Arc<RowWatch>>,
+    /// How many calls and savepoints the session is in, outside of the statement's functions.
+    depth: usize,
+    savepoints: usize,
+    /// Of the rows that a function has sent: they belong to the statement.
+    events: Vec<RowEvent>,
+    /// Why a function could not send them.
+    failure: Option<Report>,
+}
+
+/// The writes of one part of a statement.
+struct PartWrites {
+    targets: Arc<TargetTree>,
+    writes: WriteSet,
+    /// Rows that get other values in a unique key, but are not yet locked for that.
+    rekeyed: Vec<(Oid, Bytes)>,
 }
 
 impl Unsent {
-    pub(crate) fn new(targets: &Arc<TargetTree>) -> Self {
-        Self {
-            targets: Arc::clone(targets),
-            writes: WriteSet::default(),
+    /// An empty batch for these tables, which is lent to the session until it is dropped.
+    pub(crate) fn new(session: &mut SessionState, targets: &Arc<TargetTree>) -> Self {
+        let watch = session.statement.attempt.watch.upgrade();
+        let batch = Arc::new(Mutex::new(Batch {
             earlier: Vec::new(),
-            has_effects: false,
-            may_be_outdated: false,
+            current: PartWrites::new(targets),
+            watch: watch.clone(),
+            depth: session.calls.depth(),
+            savepoints: session.transaction.savepoints(),
+            events: Vec::new(),
+            failure: None,
+        }));
+        session.calls.lent = Lent(Arc::downgrade(&batch));
+        Self { batch, watch, own: None }
+    }
+
+    /// Begins the writes of the statement's next part.
+    pub(crate) fn next_part(&mut self, targets: &Arc<TargetTree>) -> Result<(), Report> {
+        let batch = &mut *self.batch.lock();
+        let mut finished = std::mem::replace(&mut batch.current, PartWrites::new(targets));
+        finished.writes.reserve()?;
+        batch.earlier.push(finished);
+        Ok(())
+    }
+
+    /// Works on the writes of the running part.
+    pub(crate) fn with_writes<T>(&self, work: impl FnOnce(&mut WriteSet) -> T) -> T {
+        work(&mut self.batch.lock().current.writes)
+    }
+
+    /// Whether it is time to send them.
+    pub(crate) fn is_large(&self) -> bool {
+        self.with_writes(|writes| writes.bytes() >= WRITE_SET_BYTES_MAX)
+    }
+
+    /// Notes a row that must be locked FOR UPDATE before it is written.
+    pub(crate) fn note_rekeyed(&self, table: Oid, key: Bytes) {
+        self.batch.lock().current.rekeyed.push((table, key));
+    }
+
+    /// Whether a function or a trigger of the statement has written a row.
+    pub(crate) fn is_changed(&self, target: &TargetTable, key: &Bytes) -> Result<bool, Report> {
+        self.watch.as_ref().map_or(Ok(false), |watch| watch.has(target.table.storage, key))
+    }
+
+    /// 27000 for such a row, which is to be `updated` or `deleted`: that would lose the change.
+    pub(crate) fn require_unchanged(
+        &self,
+        target: &TargetTable,
+        key: &Bytes,
+        action: &str,
+    ) -> Result<(), Report> {
+        if !self.is_changed(target, key)? {
+            return Ok(());
+        }
+        let message = format!(
+            "tuple to be {action} was already modified by an operation triggered by the current \
+             command"
+        );
+        Err(Report::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message).with_hint(
+            "Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to \
+             other rows.",
+        ))
+    }
+
+    /// The block's transaction, or else the statement's own.
+    pub(crate) async fn transaction<'a>(
+        &'a mut self,
+        session: &'a mut SessionState,
+    ) -> Result<&'a mut Transaction, Report> {
+        if self.own.is_none() && !session.transaction.is_begun() {
+            self.own = Some(Transaction::begin(&session.coordinator).await?);
+        }
+        transaction_of(session, self.own.as_mut()).await
+    }
+
+    /// See [`attempt::row_changed`].
+    pub(crate) fn row_changed(
+        &mut self,
+        session: &mut SessionState,
+        is_deleted: bool,
+    ) -> Result<(), Report> {
+        self.continue_in_block(session);
+        attempt::row_changed(session, is_deleted)
+    }
+
+    /// Hands the statement's own transaction to a block, which the driver ends.
+    fn continue_in_block(&mut self, session: &mut SessionState) {
+        session.open_statement_block();
+        if let Some(own) = self.own.take() {
+            session.transaction.adopt(own);
         }
     }
 
-    /// Sends all of it, in the statement's own transaction or else the block's.
-    pub(crate) async fn send(
-        &mut self,
+    /// Sends all of it provisionally.
+    pub(crate) async fn send(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        self.return_events(session);
+        let parts = self.batch.lock().take();
+        if parts.is_empty() {
+            return Ok(());
+        }
+        self.transaction(session).await?;
+        send(session, self.own.as_mut(), parts, self.watch.as_deref()).await
+    }
+
+    /// The same, if it is large.
+    pub(crate) async fn send_if_large(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        // That future is large, and this one is moved for each row.
+        if self.is_large() { Box::pin(self.send(session)).await } else { Ok(()) }
+    }
+
+    /// Gives the statement the events of the rows that its functions have sent.
+    pub(crate) fn return_events(&self, session: &mut SessionState) {
+        let events = std::mem::take(&mut self.batch.lock().events);
+        if !session.statement.ignores_row_events {
+            session.statement.row_events.extend(events);
+        }
+    }
+
+    /// Sends the rest, and commits outside a block.
+    pub(crate) async fn finish(mut self, session: &mut SessionState) -> Result<(), Report> {
+        // The commit of a block makes sure first that its notifications can be sent.
+        if !session.transaction.is_begun() && !session.notifications.is_empty() {
+            self.continue_in_block(session);
+        }
+        if session.transaction.is_begun() && self.own.is_none() {
+            return self.send(session).await;
+        }
+        let (version, mut parts) = {
+            let mut batch = self.batch.lock();
+            (batch.current.targets.version(), batch.take())
+        };
+        // The last writes go with the commit, unless they are many.
+        let last = parts.pop_if(|part| part.writes.bytes() < WRITE_SET_BYTES_MAX);
+        if !parts.is_empty() {
+            self.transaction(session).await?;
+            send(session, self.own.as_mut(), parts, None).await?;
+        }
+        let wait = session.lock_wait();
+        let (committed, last) = match (self.own.take(), last) {
+            (None, None) => return Ok(()),
+            (None, Some(mut last)) => {
+                let refusal = session.write(version, &mut last.writes, wait).await?;
+                return refused(session, &last.targets, refusal);
+            }
+            (Some(own), None) if own.prepare_participants().is_empty() => {
+                own.abort().await;
+                return Ok(());
+            }
+            (Some(own), None) => (own.commit(version, &mut WriteSet::default(), wait).await?, None),
+            (Some(mut own), Some(mut last)) => {
+                last.lock_rekeyed(session, Some(&mut own)).await?;
+                (own.commit(version, &mut last.writes, wait).await?, Some(last))
+            }
+        };
+        match (committed, last) {
+            (Committed::At(at), _) => session.last_commit = session.last_commit.max(at),
+            (Committed::Refused(it), Some(last)) => refused(session, &last.targets, Some(it))?,
+            (Committed::Refused(_), None) => return Err(concurrent_change(false)),
+        }
+        Ok(())
+    }
+}
+
+impl PartWrites {
+    fn new(targets: &Arc<TargetTree>) -> Self {
+        Self { targets: Arc::clone(targets), writes: WriteSet::default(), rekeyed: Vec::new() }
+    }
+
+    /// Waits for the transactions that reference the old keys. Nobody else can have changed the
+    /// rows, which are locked in the weaker mode.
+    async fn lock_rekeyed(
+        &self,
+        session: &mut SessionState,
+        own: Option<&mut Transaction>,
+    ) -> Result<(), Report> {
+        if self.rekeyed.is_empty() {
+            return Ok(());
+        }
+        let how = (LockMode::ForUpdate, session.lock_wait());
+        let transaction = transaction_of(session, own).await?;
+        Box::pin(lock_each_tree_row(transaction, &self.targets, &self.rekeyed, how, |_, _| Ok(())))
+            .await
+    }
+
+    /// A large set goes in pieces.
+    async fn send(
+        mut self,
         session: &mut SessionState,
         mut own: Option<&mut Transaction>,
     ) -> Result<(), Report> {
-        for (targets, writes) in &mut self.earlier {
-            send(session, own.as_deref_mut(), targets, writes).await?;
+        self.lock_rekeyed(session, own.as_deref_mut()).await?;
+        let (version, wait) = (self.targets.version(), session.lock_wait());
+        while !self.writes.is_empty() {
+            let mut piece = self.writes.take_piece();
+            let piece = piece.as_mut().unwrap_or(&mut self.writes);
+            let refusal = match own.as_deref_mut() {
+                Some(own) => own.write(version, piece, wait).await?,
+                None => session.write(version, piece, wait).await?,
+            };
+            refused(session, &self.targets, refusal)?;
         }
-        send(session, own, &self.targets, &mut self.writes).await
+        Ok(())
+    }
+}
+
+impl Batch {
+    /// Takes out the parts that have writes.
+    fn take(&mut self) -> Vec<PartWrites> {
+        let mut parts = std::mem::take(&mut self.earlier);
+        parts.retain(|part| !part.writes.is_empty());
+        if !self.current.writes.is_empty() {
+            let empty = PartWrites::new(&self.current.targets);
+            parts.push(std::mem::replace(&mut self.current, empty));
+        }
+        parts
     }
 
-    /// Calls a trigger's function, whose statements see these writes.
-    pub(crate) async fn fire(
-        &mut self,
-        session: &mut SessionState,
-        firing: &Firing<'_>,
-    ) -> Result<Option<Vec<Datum>>, Report> {
-        let unsent = std::mem::replace(self, Self::new(&self.targets));
-        let loan = Arc::new(Mutex::new(Loan { unsent, events: Vec::new(), error: None }));
-        let outer = std::mem::replace(&mut session.calls.lent, Lent(Arc::downgrade(&loan)));
-        let returned = Arc::clone(&session.hosts.routines).fire(session, firing).await;
-        session.calls.lent = outer;
-        let mut loan = loan.lock().await;
-        std::mem::swap(self, &mut loan.unsent);
-        session.statement.row_events.append(&mut loan.events);
-        loan.error.take().map_or(returned, Err)
-    }
-
-    /// 27000 if a trigger has changed a locked row: writing it would lose that change.
-    pub(crate) async fn require_unchanged(
-        &self,
-        session: &mut SessionState,
-        target: &TargetTable,
-        (key, old): (&Bytes, &[Datum]),
-        action: &str,
-    ) -> Result<(), Report> {
-        if !self.may_be_outdated {
-            return Ok(());
+    /// Whether it must be sent before a statement of a function runs.
+    fn is_due(&self, prepared: &Prepared, savepoints: usize) -> bool {
+        let mut parts = self.earlier.iter().chain([&self.current]);
+        if parts.all(|part| part.writes.is_empty()) {
+            return false;
         }
-        let wait = session.lock_wait();
-        let transaction = transaction_of(session, None).await?;
-        let keys = vec![key.clone()];
-        let locked = lock_rows(transaction, target, keys, LockMode::ForNoKeyUpdate, wait).await?;
-        if let Some(found) = locked.into_iter().next().flatten()
-            && target.encode(&target.decode(&found.row)?, None)? == target.encode(old, None)?
-        {
-            return Ok(());
-        }
-        Err(changed_by_trigger(action))
-    }
-
-    /// Whether a statement of a trigger may read or write the tables of these writes.
-    fn concerns(&self, prepared: &Prepared) -> bool {
         let bound = &prepared.bound;
         let names_its_tables = matches!(
             bound.statement,
@@ -122,44 +305,42 @@ impl Unsent {
                 | BoundStatement::Delete(_)
         );
         let is_written = |table: Oid| {
-            let mut trees = self.earlier.iter().map(|(targets, _)| targets).chain([&self.targets]);
-            trees.any(|targets| targets.position(table).is_ok())
+            let mut parts = self.earlier.iter().chain([&self.current]);
+            parts.any(|part| part.targets.position(table).is_ok())
                 || prepared.view.state().children(table).next().is_some()
         };
+        // Once the function has written under a savepoint, that cannot be moved past the batch.
+        let fixes_savepoint =
+            savepoints > self.savepoints && prepared.footprint() == Footprint::Other;
         !names_its_tables
+            || fixes_savepoint
             || bound.calls_routines
             || prepared.has_consequences
             || bound.accesses.relations.iter().any(|access| is_written(access.relation))
     }
 }
 
-/// The writes that are lent to the running trigger. A cancelled statement takes them with it.
+/// The writes that are lent to the running functions. A cancelled statement takes them with it.
 #[derive(Default)]
-pub(crate) struct Lent(Weak<Mutex<Loan>>);
+pub(crate) struct Lent(Weak<Mutex<Batch>>);
 
-struct Loan {
-    unsent: Unsent,
-    /// Of the rows that were sent: they belong to the statement, not to the trigger.
-    events: Vec<RowEvent>,
-    /// Why they could not be sent, without the context of the trigger.
-    error: Option<Report>,
-}
+impl Lent {
+    /// Whether their statement runs at this depth of calls.
+    pub(crate) fn is_of_depth(&self, depth: usize) -> bool {
+        self.0.upgrade().is_some_and(|batch| batch.lock().depth == depth)
+    }
 
-impl Loan {
-    async fn send(&mut self, session: &mut SessionState) -> Result<(), Report> {
-        self.unsent.has_effects = true;
-        std::mem::swap(&mut session.statement.row_events, &mut self.events);
-        let sent = Box::pin(self.unsent.send(session, None)).await;
-        std::mem::swap(&mut session.statement.row_events, &mut self.events);
-        sent.inspect_err(|error| self.error = Some(error.clone()))
+    /// Why they could not be sent.
+    pub(crate) fn failure(&self) -> Option<Report> {
+        self.0.upgrade()?.lock().failure.clone()
     }
 }
 
 impl SessionState {
-    /// Sends the writes that are lent to the running trigger, which is about to set a savepoint.
-    pub async fn send_lent_writes(&mut self) -> Result<(), Report> {
-        let Some(loan) = self.calls.lent.0.upgrade() else { return Ok(()) };
-        loan.lock().await.send(self).await
+    /// Whether the statement that has called the running function has failed, because its writes
+    /// were refused. No exception handler may catch that.
+    pub fn has_caller_failed(&self) -> bool {
+        self.calls.lent.failure().is_some()
     }
 
     /// Runs a statement of a function, after the lent writes that it may see.
@@ -169,15 +350,19 @@ impl SessionState {
         parameters: Vec<Datum>,
     ) -> Running<'a, StatementResult> {
         let statements = Arc::clone(&self.hosts.statements);
-        let Some(loan) = self.calls.lent.0.upgrade() else {
+        let Some(batch) = self.calls.lent.0.upgrade() else {
             return statements.execute(self, prepared, parameters);
         };
+        let reads_earlier_state = !prepared.bound.calls_routines
+            && self.calls.snapshot.upgrade().is_some_and(|snapshot| !snapshot.needs_unsent())
+            && only_reads(prepared);
         Box::pin(async move {
-            let mut loan = loan.lock().await;
-            loan.unsent.has_effects = true;
-            if loan.unsent.concerns(prepared) {
-                loan.unsent.may_be_outdated |= prepared.footprint() == Footprint::Other;
-                loan.send(self).await?;
+            if !reads_earlier_state && prepared.footprint() != Footprint::NoRows {
+                self.calls.statements += 1;
+                let is_due = batch.lock().is_due(prepared, self.transaction.savepoints());
+                if is_due {
+                    Box::pin(self.send_lent(&batch)).await?;
+                }
             }
             let lent = std::mem::take(&mut self.calls.lent);
             let result = statements.execute(self, prepared, parameters).await;
@@ -185,48 +370,37 @@ impl SessionState {
             result
         })
     }
+
+    async fn send_lent(&mut self, batch: &Mutex<Batch>) -> Result<(), Report> {
+        let (parts, watch, savepoints) = {
+            let mut batch = batch.lock();
+            (batch.take(), batch.watch.clone(), batch.savepoints)
+        };
+        let of_function = std::mem::take(&mut self.statement.row_events);
+        let sent = send(self, None, parts, watch.as_deref()).await;
+        let events = std::mem::replace(&mut self.statement.row_events, of_function);
+        self.transaction.advance_savepoints(savepoints);
+        let mut batch = batch.lock();
+        batch.events.extend(events);
+        sent.inspect_err(|error| batch.failure = Some(error.clone()))
+    }
 }
 
-/// Writes provisionally, in the statement's own transaction or else the block's; a large set goes
-/// in pieces.
-pub(crate) async fn send(
+/// Writes provisionally, in the statement's own transaction or else the block's.
+async fn send(
     session: &mut SessionState,
     mut own: Option<&mut Transaction>,
-    targets: &TargetTree,
-    writes: &mut WriteSet,
+    parts: Vec<PartWrites>,
+    watch: Option<&RowWatch>,
 ) -> Result<(), Report> {
-    let (version, wait) = (targets.version(), session.lock_wait());
-    while !writes.is_empty() {
-        let mut piece = writes.take_piece();
-        let piece = piece.as_mut().unwrap_or(&mut *writes);
-        let refusal = match own.as_deref_mut() {
-            Some(own) => own.write(version, piece, wait).await?,
-            None => session.write(version, piece, wait).await?,
-        };
-        refused(session, targets, refusal)?;
+    session.refuse_if_failed()?;
+    // After an error the attempt ends, and its watch with it.
+    watch.inspect(|watch| watch.pause(true));
+    for part in parts {
+        part.send(session, own.as_deref_mut()).await?;
     }
+    watch.inspect(|watch| watch.pause(false));
     Ok(())
-}
-
-/// Sends the last writes of a statement, with the commit of its own transaction if it has one.
-pub(crate) async fn send_last(
-    session: &mut SessionState,
-    own: Option<Transaction>,
-    targets: &TargetTree,
-    writes: &mut WriteSet,
-) -> Result<(), Report> {
-    let (version, wait) = (targets.version(), session.lock_wait());
-    let refusal = match own {
-        Some(own) => match own.commit(version, writes, wait).await? {
-            Committed::At(at) => {
-                session.last_commit = session.last_commit.max(at);
-                None
-            }
-            Committed::Refused(refusal) => Some(refusal),
-        },
-        None => session.write(version, writes, wait).await?,
-    };
-    refused(session, targets, refusal)
 }
 
 /// The error of a write that its owner has refused.
@@ -240,8 +414,7 @@ pub(crate) fn refused(
     Err(report.unwrap_or_else(|| concurrent_change(false)))
 }
 
-/// The statement's own transaction, or the block's.
-pub(crate) async fn transaction_of<'a>(
+async fn transaction_of<'a>(
     session: &'a mut SessionState,
     own: Option<&'a mut Transaction>,
 ) -> Result<&'a mut Transaction, Report> {
@@ -250,15 +423,4 @@ pub(crate) async fn transaction_of<'a>(
     }
     let block = session.transaction.transaction(&session.coordinator).await?;
     block.ok_or_else(|| Report::internal("no transaction to lock rows in"))
-}
-
-/// The error for a row that is to be `updated` or `deleted`, after a trigger has changed it.
-pub(crate) fn changed_by_trigger(action: &str) -> Report {
-    let message = format!(
-        "tuple to be {action} was already modified by an operation triggered by the current command"
-    );
-    Report::new(SqlState::TRIGGERED_DATA_CHANGE_VIOLATION, message).with_hint(
-        "Consider using an AFTER trigger instead of a BEFORE trigger to propagate changes to \
-         other rows.",
-    )
 }

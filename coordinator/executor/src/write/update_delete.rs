@@ -1,15 +1,13 @@
 //! UPDATE and DELETE through a plan.
 //!
-//! The plan finds the rows at a snapshot: key, version, old and (for UPDATE) new columns. Then all
+//! The plan finds the rows at a snapshot: key, version, old and (for UPDATE) new columns. Then the
 //! keys are locked; the owners answer the newest rows. When every row still has the version that
-//! the plan saw, the changes are written and committed. When one does not, the locks are kept and
-//! the plan runs again at a new snapshot: rows already locked cannot change any more, so this ends,
-//! and the statement as a whole sees one snapshot. The number of rows is limited by the memory that
-//! their keys take ([`super::found_rows`]).
+//! the plan saw, the changes are written and committed. When one does not, the statement runs
+//! again ([`crate::execute::attempt`]). The number of rows is limited by the memory that their keys
+//! take ([`super::found_rows`]).
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -19,91 +17,63 @@ use compiler::bound::{
 };
 use logical::LogicalQuery;
 use rpc::worker_api::{LockMode, Precondition};
-use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
 use schema::target_tree::{Member, TargetTree};
-use schema::write_set::WriteSet;
-use txn::transaction::Transaction;
 
 use crate::prepared::Prepared;
 use crate::read::local_rows::PlanInputs;
-use crate::read::parts::{Part, identity_types};
+use crate::read::parts::identity_types;
 use crate::read::select::statement_context;
-use crate::result::{Rows, StatementResult};
+use crate::result::StatementResult;
 use crate::routine_calls::answering;
 use crate::session::SessionState;
 use crate::triggers::before_row::{delete_row, update_row};
-use crate::write::found_rows::{FoundRows, RowToChange};
-use crate::write::insert::{Added, RowIds, WRITE_SET_BYTES_MAX, add_row, finished};
+use crate::write::found_rows::{AssignedKeys, FoundRows, HeldRow, RowToChange};
+use crate::write::insert::{Added, RowIds, add_row, finished};
+use crate::write::on_conflict::Touched;
 use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
-use crate::write::unsent::{Unsent, send_last};
-
-/// How often a statement follows rows that others change before it gives up.
-const ATTEMPTS_MAX: u32 = 100;
+use crate::write::unsent::Unsent;
 
 /// An UPDATE or DELETE of one table, and of those that inherit from it.
 pub(crate) struct Change<'a> {
     pub targets: Arc<TargetTree>,
     source: &'a LogicalQuery,
-    is_update: bool,
-    /// For each of the targets: positions of the named table's visible columns that it assigns and
-    /// that belong to a unique key there.
-    assigned_keys: Vec<Vec<usize>>,
-    pub visible: Vec<SqlType>,
+    /// The positions of the visible columns that it assigns; `None` deletes.
+    assigned: Option<&'a [usize]>,
+    visible: Vec<SqlType>,
     from: Vec<SqlType>,
-    pub returning: Option<Returning>,
-    pub checks: &'a [RowCheck],
-}
-
-/// Runs an UPDATE.
-pub(crate) async fn update(
-    session: &mut SessionState,
-    prepared: &Arc<Prepared>,
-    bound: &BoundUpdate,
-    parameters: &[Datum],
-) -> Result<StatementResult, Report> {
-    let change = Change::new(
-        session,
-        prepared,
-        bound.target,
-        &bound.source,
-        Some(&bound.assigned),
-        bound.returning.as_ref(),
-        &bound.checks,
-    )?;
-    change.run(session, prepared, parameters).await
-}
-
-/// Runs a DELETE.
-pub(crate) async fn delete(
-    session: &mut SessionState,
-    prepared: &Arc<Prepared>,
-    bound: &BoundDelete,
-    parameters: &[Datum],
-) -> Result<StatementResult, Report> {
-    let change = Change::new(
-        session,
-        prepared,
-        bound.target,
-        &bound.source,
-        None,
-        bound.returning.as_ref(),
-        &[],
-    )?;
-    change.run(session, prepared, parameters).await
+    returning: Option<Returning>,
+    checks: &'a [RowCheck],
 }
 
 impl<'a> Change<'a> {
-    /// What it takes to carry it out.
-    pub(crate) fn new(
+    /// What it takes to carry out an UPDATE.
+    pub(crate) fn update(
+        session: &SessionState,
+        prepared: &Prepared,
+        bound: &'a BoundUpdate,
+    ) -> Result<Self, Report> {
+        let change =
+            Self::new(session, prepared, bound.target, &bound.source, bound.returning.as_ref())?;
+        Ok(Self { assigned: Some(&bound.assigned), checks: &bound.checks, ..change })
+    }
+
+    /// The same for a DELETE.
+    pub(crate) fn delete(
+        session: &SessionState,
+        prepared: &Prepared,
+        bound: &'a BoundDelete,
+    ) -> Result<Self, Report> {
+        Self::new(session, prepared, bound.target, &bound.source, bound.returning.as_ref())
+    }
+
+    fn new(
         session: &SessionState,
         prepared: &Prepared,
         target: Oid,
         source: &'a LogicalQuery,
-        assigned: Option<&[usize]>,
         returning: Option<&BoundReturning>,
-        checks: &'a [RowCheck],
     ) -> Result<Self, Report> {
         let targets = session.target_tree(&prepared.view, target)?;
         let visible = targets.root().visible_types();
@@ -119,146 +89,95 @@ impl<'a> Change<'a> {
                 )
             })
             .transpose()?;
-        let is_key = |member: &Member, at: &usize| {
-            member.target.assigned_keys(member.positions_of(&[*at]).into_iter()).next().is_some()
-        };
-        let keys_of = |member| {
-            assigned.unwrap_or_default().iter().copied().filter(|at| is_key(member, at)).collect()
-        };
-        let assigned_keys = targets.members().iter().map(keys_of).collect();
-        Ok(Self {
-            targets,
-            source,
-            is_update: assigned.is_some(),
-            assigned_keys,
-            visible,
-            from,
-            returning,
-            checks,
-        })
+        Ok(Self { targets, source, assigned: None, visible, from, returning, checks: &[] })
     }
 
-    async fn run(
-        &self,
+    /// Runs it as a whole statement.
+    pub(crate) async fn run(
+        self,
         session: &mut SessionState,
         prepared: &Arc<Prepared>,
         parameters: &[Datum],
     ) -> Result<StatementResult, Report> {
-        let verb = if self.is_update { "UPDATE" } else { "DELETE" };
-        let mut own: Option<Transaction> = None;
-        for _ in 0..ATTEMPTS_MAX {
-            let mut context = statement_context(session, &prepared.view).await?;
-            if let Some(own) = &own {
-                Arc::make_mut(&mut context).read.own = Some(own.reading());
-            }
-            let given = PlanInputs::new(context, prepared, parameters);
-            let (rows, mode) = self.find(session, &given, |_, _| Ok(true)).await?;
-            if rows.is_empty() {
-                if let Some(own) = own {
-                    own.abort().await;
-                }
-                return Ok(finished(
-                    format!("{verb} 0"),
-                    prepared,
-                    self.returning.is_some(),
-                    Rows::Values(Vec::new()),
-                ));
-            }
-            let wait = session.lock_wait();
-            let keeps_snapshot = session.transaction.snapshot().is_some();
-            let transaction = match session.transaction.transaction(&session.coordinator).await? {
-                Some(transaction) => transaction,
-                None => {
-                    if own.is_none() {
-                        own = Some(Transaction::begin(&session.coordinator).await?);
-                    }
-                    own.as_mut().expect("it was set above")
-                }
-            };
-            let mut locked = match rows.lock(transaction, &self.targets, mode, wait).await? {
-                Ok(locked) => locked,
-                Err(stale) if keeps_snapshot => return Err(concurrent_change(stale.is_deleted)),
-                Err(_) => continue,
-            };
-            let checks = RowChecks::new(session, &self.visible, self.checks, &given)?;
-            let mut unsent = Unsent::new(&self.targets);
-            let mut returned = Returned::new(self.returning.as_ref(), &given);
-            while let Some(row) = locked.next_row()? {
-                self.add(session, &checks, row, &mut unsent, &mut returned).await?;
-                if unsent.writes.bytes() >= WRITE_SET_BYTES_MAX {
-                    unsent.send(session, own.as_mut()).await?;
-                }
-            }
-            let Outcome { count, rows } = returned.finish(session).await?;
-            send_last(session, own, &self.targets, &mut unsent.writes).await?;
-            return Ok(finished(
-                format!("{verb} {count}"),
-                prepared,
-                self.returning.is_some(),
-                rows,
-            ));
-        }
-        Err(concurrent_change(false))
+        let context = statement_context(session, &prepared.view).await?;
+        let given = PlanInputs::new(context, prepared, parameters);
+        let mut unsent = Unsent::new(session, &self.targets);
+        // A join that calls functions may give a row several times.
+        let mut touched = prepared.bound.calls_routines.then(Touched::default);
+        let Outcome { count, rows } =
+            self.carry_out(session, &given, &mut unsent, touched.as_mut()).await?;
+        unsent.finish(session).await?;
+        let verb = if self.assigned.is_some() { "UPDATE" } else { "DELETE" };
+        Ok(finished(format!("{verb} {count}"), prepared, self.returning.is_some(), rows))
     }
 
-    /// The rows that it changes, of those that `wanted` says yes to, and how they are locked:
-    /// others may go on to reference rows that keep their keys.
+    /// Finds, locks and changes the rows, except those that the statement has `touched` already.
     ///
-    /// Each comes with its new visible columns, if it is updated, and then the columns of FROM or
-    /// USING items that RETURNING names.
-    pub(crate) async fn find(
+    /// The plan gives each with its new visible columns, if it is updated, and then the columns of
+    /// FROM or USING items that RETURNING names.
+    pub(crate) async fn carry_out(
         &self,
         session: &mut SessionState,
         given: &PlanInputs<'_>,
-        mut wanted: impl FnMut(Oid, &Bytes) -> Result<bool, Report>,
-    ) -> Result<(FoundRows, LockMode), Report> {
-        let new: &[SqlType] = if self.is_update { &self.visible } else { &[] };
+        unsent: &mut Unsent,
+        mut touched: Option<&mut Touched>,
+    ) -> Result<Outcome, Report> {
+        let new: &[SqlType] = if self.assigned.is_some() { &self.visible } else { &[] };
         let types = [&identity_types(), self.visible.as_slice(), new, &self.from].concat();
-        let mut parts = given.parts(session, self.source, &types).await?;
         let values_at = ROW_IDENTITY + self.visible.len();
-        let mut rows = FoundRows::new(types[values_at..].to_vec());
-        let mut loses_key = !self.is_update;
-        while let Some(part) = parts.next().await? {
-            rows.add(part, values_at, |part, row, table, key| {
-                let is_wanted = wanted(table, key)?;
-                loses_key = loses_key || (is_wanted && self.changes_key(part, row, table)?);
-                Ok(is_wanted)
-            })?;
-        }
-        Ok((rows, if loses_key { LockMode::ForUpdate } else { LockMode::ForNoKeyUpdate }))
-    }
-
-    /// Whether a row of an UPDATE's plan gets other values in a unique key.
-    fn changes_key(&self, part: &Part, row: usize, table: Oid) -> Result<bool, Report> {
-        for &at in &self.assigned_keys[self.targets.position(table)?] {
-            let cell = |column: usize| part.cell(row, ROW_IDENTITY + column, self.visible[at]);
-            if cell(at)? != cell(self.visible.len() + at)? {
-                return Ok(true);
+        let keys = self.assigned.map(|it| AssignedKeys::new(&self.targets, &self.visible, it));
+        let mut source = given.source(session, self.source, Some(&types), true).await?;
+        let checks = RowChecks::new(session, &self.visible, self.checks, given)?;
+        let mut returned = Returned::new(self.returning.as_ref(), given);
+        let mut is_done = false;
+        while !is_done {
+            let mut found = FoundRows::new(types[values_at..].to_vec());
+            is_done = true;
+            while is_done && let Some(part) = source.next(session).await? {
+                found.add(part, values_at, |part, row, table, key| {
+                    if let Some(touched) = touched.as_deref_mut()
+                        && !touched.insert((table, key.clone()))?
+                    {
+                        return Ok(None);
+                    }
+                    let mode = keys.as_ref().map(|it| it.lock_mode(part, row, table, values_at));
+                    mode.unwrap_or(Ok(LockMode::ForUpdate)).map(Some)
+                })?;
+                is_done = !source.is_paced();
+            }
+            let mut locked = found.lock(session, unsent, &self.targets, self.action()).await?;
+            while let Some(row) = locked.next_row()? {
+                self.add(session, &checks, row, unsent, &mut returned).await?;
+                unsent.send_if_large(session).await?;
             }
         }
-        Ok(false)
+        returned.finish(session).await
+    }
+
+    fn action(&self) -> &'static str {
+        if self.assigned.is_some() { "updated" } else { "deleted" }
     }
 
     /// Adds the change of one locked row, unless a trigger leaves it as it is.
-    pub(crate) async fn add(
+    async fn add(
         &self,
         session: &mut SessionState,
         checks: &RowChecks<'_>,
         row: RowToChange,
-        unsent: &mut Unsent,
+        unsent: &Unsent,
         returned: &mut Returned<'_>,
     ) -> Result<(), Report> {
         let member = self.targets.member(row.table)?;
         let target = &member.target;
-        let old = target.decode(&row.old)?;
+        let stored = target.decode(&row.old)?;
+        let old = HeldRow { key: row.key, stored: &stored, mode: row.mode, action: self.action() };
         let mut new = row.values;
         let mut from = new.split_off(new.len().saturating_sub(self.from.len()));
-        let shown = (!self.is_update || returned.wants_old())
-            .then(|| member.shown(target.visible_of(&old)));
-        let new = if self.is_update {
+        let shown = (self.assigned.is_none() || returned.wants_old())
+            .then(|| member.shown(target.visible_of(&stored)));
+        let new = if self.assigned.is_some() {
             let Some(written) =
-                write_changed(session, &self.targets, member, checks, (row.key, &old, new), unsent)
-                    .await?
+                write_changed(session, &self.targets, member, checks, (old, new), unsent).await?
             else {
                 return Ok(());
             };
@@ -270,10 +189,9 @@ impl<'a> Change<'a> {
             }
             Some(written.row)
         } else {
-            if !delete_row(session, target, (&row.key, &old), unsent).await? {
+            if !remove(session, target, &old, unsent).await? {
                 return Ok(());
             }
-            add_removal(target, session, &row.key, &old, &mut unsent.writes).await?;
             None
         };
         returned.add(session, [shown.as_deref(), new.as_deref()], &from).await
@@ -287,57 +205,76 @@ pub(crate) async fn write_changed(
     targets: &TargetTree,
     member: &Member,
     checks: &RowChecks<'_>,
-    (key, old, named): (Bytes, &[Datum], Vec<Datum>),
-    unsent: &mut Unsent,
+    (old, named): (HeldRow<'_>, Vec<Datum>),
+    unsent: &Unsent,
 ) -> Result<Option<Added>, Report> {
     let target = &member.target;
-    let new = member.changed(target.visible_of(old), named);
-    let Some(mut new) = update_row(session, target, (&key, old), new, unsent).await? else {
+    let new = member.changed(target.visible_of(old.stored), named);
+    let Some(mut new) = update_row(session, target, &old, new, unsent).await? else {
         return Ok(None);
     };
     if !targets.is_declaratively_partitioned() || target.is_home_of(&new)? {
-        add_new_row(session, member, checks, (key, old), &mut new, &mut unsent.writes).await?;
+        add_new_row(session, member, checks, &old, &mut new, unsent).await?;
         return Ok(Some(Added { table: target.table.oid, row: member.shown(new), old: None }));
     }
-    if !delete_row(session, target, (&key, old), unsent).await? {
+    let old = HeldRow { action: "deleted", ..old };
+    if !remove(session, target, &old, unsent).await? {
         return Ok(None);
     }
-    add_removal(target, session, &key, old, &mut unsent.writes).await?;
-    unsent.writes.note_move(target.table.oid, &key, || target.stored(new.clone(), None));
+    let moved = || target.stored(new.clone(), None);
+    unsent.with_writes(|writes| writes.note_move(target.table.oid, &old.key, moved));
     let checks = (checks, &RowCheckKind::Updated);
     Box::pin(add_row(session, targets, checks, &mut RowIds::default(), member.shown(new), unsent))
         .await
 }
 
-/// Checks and adds new visible values of a row.
+/// Checks and adds new visible values of a row. Every update that has a plan ends here, with the
+/// values that triggers and generated columns have left, so this is where its lock is made right.
 pub(crate) async fn add_new_row(
     session: &mut SessionState,
     member: &Member,
     checks: &RowChecks<'_>,
-    (key, old): (Bytes, &[Datum]),
+    old: &HeldRow<'_>,
     new: &mut [Datum],
-    writes: &mut WriteSet,
+    unsent: &Unsent,
 ) -> Result<(), Report> {
-    let target = &member.target;
-    checks.complete_update(session, member, old, new).await?;
-    checks.check_views(session, member, new).await?;
-    let stored = target.changed(old, new.to_vec());
-    writes.stamp = session.statement.stamp;
+    let (target, stamp) = (&member.target, session.statement.stamp);
+    checks.complete_update(session, member, old.stored, new).await?;
+    let stored = target.changed(old.stored, new.to_vec());
     answering(session, target, |_| {
-        target.add_update(writes, key.clone(), old, &stored, Precondition::None)
+        unsent.require_unchanged(target, &old.key, old.action)?;
+        unsent.with_writes(|writes| {
+            writes.stamp = stamp;
+            target.add_update(writes, old.key.clone(), old.stored, &stored, Precondition::None)
+        })
     })
-    .await
+    .await?;
+    let differs = |at: usize| old.stored[target.visible[at]] != new[at];
+    if old.mode != LockMode::ForUpdate && target.assigned_keys(0..new.len()).any(differs) {
+        unsent.note_rekeyed(target.table.oid, old.key.clone());
+    }
+    checks.check_views(session, member, new).await
 }
 
-/// Adds the removal of a locked row.
-pub(crate) async fn add_removal(
-    target: &TargetTable,
+/// Adds the removal of a locked row, unless a trigger leaves it as it is. Its owner raises the
+/// lock.
+pub(crate) async fn remove(
     session: &mut SessionState,
-    key: &Bytes,
-    old: &[Datum],
-    writes: &mut WriteSet,
-) -> Result<(), Report> {
-    writes.is_truncating = session.statement.ignores_row_events;
-    answering(session, target, |_| target.add_delete(writes, key.clone(), old, Precondition::None))
-        .await
+    target: &TargetTable,
+    old: &HeldRow<'_>,
+    unsent: &Unsent,
+) -> Result<bool, Report> {
+    if !delete_row(session, target, old, unsent).await? {
+        return Ok(false);
+    }
+    let is_truncating = session.statement.ignores_row_events;
+    answering(session, target, |_| {
+        unsent.require_unchanged(target, &old.key, old.action)?;
+        unsent.with_writes(|writes| {
+            writes.is_truncating = is_truncating;
+            target.add_delete(writes, old.key.clone(), old.stored, Precondition::None)
+        })
+    })
+    .await?;
+    Ok(true)
 }

@@ -50,7 +50,8 @@ impl Normalizer<'_> {
     /// A long VALUES list whose cells need steps, as a union of short ones.
     pub(super) fn in_chunks(&mut self, rows: &[Vec<Expr>], slots: &[Slot]) -> Option<Relation> {
         let has_steps = |cell| has_awaited_call(cell) || self.symbols.has_subquery(cell);
-        if rows.len() <= STAGED_ROWS_MAX || !rows.iter().flatten().any(has_steps) {
+        let together = if self.symbols.is_paced { 1 } else { STAGED_ROWS_MAX };
+        if rows.len() <= together || !rows.iter().flatten().any(has_steps) {
             return None;
         }
         let own: Vec<Slot> = slots.iter().map(|slot| self.symbols.slots.copy(*slot)).collect();
@@ -58,7 +59,7 @@ impl Normalizer<'_> {
             Query::of(Relation::Values { rows: rows.to_vec(), slots: own.clone() }, &own)
         };
         Some(Relation::Union {
-            branches: rows.chunks(STAGED_ROWS_MAX).map(branch).collect(),
+            branches: rows.chunks(together).map(branch).collect(),
             slots: slots.to_vec(),
             origin: None,
         })

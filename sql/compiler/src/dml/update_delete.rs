@@ -201,7 +201,8 @@ impl Compiler<'_> {
     }
 
     /// The rows to change: identity and columns, then what RETURNING needs of the other tables;
-    /// each target row once.
+    /// each target row once. Where functions must see the rows changed so far, no row may be held
+    /// back, and the executor passes over the repeated ones.
     fn change_source(
         &self,
         plan: Plan,
@@ -218,7 +219,7 @@ impl Compiler<'_> {
         let has_key =
             !matches!(outputs.first().map(|output| &output.value.expr), Some(Expr::Literal(..)));
         let mut relation = self.project(plan, outputs)?;
-        if is_joined && has_key {
+        if is_joined && has_key && !(self.calls_routines.get() && relation.plan.is_volatile()) {
             // The key, and the table.
             let row = [&relation.columns[0], &relation.columns[2]]
                 .map(|column| column.value.expr.clone());

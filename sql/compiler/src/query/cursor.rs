@@ -89,7 +89,7 @@ impl Compiler<'_> {
                 Ok(rows.flat_map(of_row).collect())
             });
             match bound {
-                Ok(relation) => (relation, keys),
+                Ok((relation, _)) => (relation, keys),
                 // What is wrong with it, or that it does more than read rows, the general path
                 // reports.
                 Err(_) => {

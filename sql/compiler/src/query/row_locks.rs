@@ -88,13 +88,15 @@ impl Compiler<'_> {
         });
         self.locks_rows.set(before);
         self.locked_names.replace(names);
-        let mut relation = bound?;
+        let (mut relation, late) = bound?;
         let [mut offset, mut limit] = self.row_counts(query, &env)?;
         if query.with_ties {
             relation = self.limit_by_number(relation, limit.take(), offset.take(), true)?;
         }
         relation.columns.truncate(relation.columns.len() - ROW_IDENTITY * locks.len());
-        self.substitute_locked_rows(self.origin(query), relation, locks, [limit, offset], outer)
+        let counts = [limit, offset];
+        let rows = self.substitute_locked_rows(self.origin(query), relation, locks, counts, outer);
+        self.with_late_columns(rows?, late)
     }
 
     /// Compiles something only to look at it: the locking queries in it are not carried out.

@@ -22,6 +22,7 @@ use crate::context::scope::Scope;
 use crate::context::sort_keys::sorted_by;
 use crate::error::{CompileError, Result};
 use crate::expr::positions::at_beginning;
+use crate::query::after_locks::LateColumns;
 use crate::query::grouping::Grouping;
 use crate::query::row_order::needs_order;
 
@@ -31,8 +32,8 @@ pub(crate) enum OrderItem {
     Value(TypedExpr),
 }
 
-/// Chooses columns of the FROM items.
-type RowColumns<'a> = &'a mut dyn FnMut(&Scope) -> Result<Vec<Output>>;
+/// Adds columns of the FROM items to the select list.
+type RowColumns<'a> = &'a mut dyn FnMut(&Plan, &Scope, &mut Expressions) -> Result<()>;
 
 /// A SELECT's expressions.
 pub(crate) struct Expressions {
@@ -68,8 +69,8 @@ impl Compiler<'_> {
     }
 
     /// A SELECT for a locking clause (worded `clause`): the columns that `rows` chooses stand
-    /// after its own.
-    pub(crate) fn select_with_rows(
+    /// after its own, and after the inputs of those that are computed later.
+    pub(super) fn select_with_rows(
         &self,
         select: &Select,
         query: &Query,
@@ -77,8 +78,16 @@ impl Compiler<'_> {
         ctes: Option<&Ctes<'_>>,
         clause: &str,
         mut rows: impl FnMut(&Scope) -> Result<Vec<Output>>,
-    ) -> Result<Relation> {
-        self.select_rows(select, query, outer, ctes, Some((clause, &mut rows)))
+    ) -> Result<(Relation, LateColumns)> {
+        let mut late = LateColumns::default();
+        let mut extend = |plan: &Plan, scope: &Scope, parts: &mut Expressions| {
+            if self.locks_rows.get() && parts.exported.is_empty() {
+                late = self.take_late_columns(plan, scope, parts);
+            }
+            rows(scope).map(|rows| parts.outputs.extend(rows))
+        };
+        let relation = self.select_rows(select, query, outer, ctes, Some((clause, &mut extend)))?;
+        Ok((relation, late))
     }
 
     fn select_rows(
@@ -122,7 +131,7 @@ impl Compiler<'_> {
                 !parts.windows.is_empty(),
                 !parts.sets.is_empty(),
             )?;
-            parts.outputs.extend(rows(&source.scope)?);
+            rows(&plan, &source.scope, &mut parts)?;
         }
         let with_ties = query.with_ties;
         if is_grouped {

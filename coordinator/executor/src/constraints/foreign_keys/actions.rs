@@ -1,10 +1,12 @@
 //! Referential actions: CASCADE, SET NULL and SET DEFAULT on rows whose referenced row is gone.
 //!
 //! An action is a DELETE or UPDATE by the owner of the referencing table, and fires its triggers.
+//! It runs for all partitions of that table together, because it may move rows among them.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use binder::schema::CatalogView;
 use bytes::Bytes;
 use catalog::objects::{ReferentialAction, Table};
 use common::datum::{Datum, are_identical};
@@ -14,17 +16,25 @@ use rpc::worker_api::{FoundRow, LockMode};
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
+use schema::target_tree::{Member, TargetTree};
+use txn::transaction::row_watch::RowWatch;
 
 use super::ATTEMPTS_MAX;
 use super::children::{self, Child, RemovedParent};
+use crate::execute::attempt::begin_watch;
 use crate::locks::lock_rows::lock_rows;
 use crate::session::{SessionState, definer};
-use crate::triggers::before_row::{delete_row, update_row};
 use crate::triggers::{self, Event, Round};
-use crate::write::insert::WRITE_SET_BYTES_MAX;
+use crate::write::found_rows::HeldRow;
 use crate::write::row_checks::RowChecks;
 use crate::write::unsent::Unsent;
-use crate::write::update_delete::{add_new_row, add_removal};
+use crate::write::update_delete::{remove, write_changed};
+
+/// One table with referencing rows: its copy of the key, and what the action assigns there.
+type Referencing = (Arc<CompiledKey>, Option<Assigned>);
+
+/// Locked rows by what they reference, each with the index of its [`Referencing`] and its key.
+type LockedChildren = HashMap<Bytes, Vec<(usize, Bytes, FoundRow)>>;
 
 /// Carries out an action for rows that all have the same: all deleted, or all changed. Gives a
 /// violation, if that is what comes of it.
@@ -35,22 +45,41 @@ pub(super) async fn carry_out(
     rounds: &mut [Round],
 ) -> Result<Option<(usize, Report)>, Report> {
     let Some(RemovedParent { action, new, .. }) = gone.first() else { return Ok(None) };
-    let (target, declaring) = (children::child_table(session, key)?, declaring(session, key)?);
+    let done = |key: &Arc<CompiledKey>| (key.definition.oid, new.is_some());
+    if rounds.last().is_some_and(|round| round.actions.contains(&done(key))) {
+        return Ok(None);
+    }
+    let declaring = declaring(session, key)?;
+    let targets = session.target_tree(&session.view(), declaring.table.oid)?;
+    let keys = copies(key, &targets);
+    if let Some(round) = rounds.last_mut() {
+        round.actions.extend(keys.iter().chain([key]).map(done));
+    }
     let outer = std::mem::take(&mut session.statement.assigned);
-    let runs_code = target.calls_routines
-        || !target.table.triggers.is_empty()
-        || !declaring.table.triggers.is_empty();
+    let runs_code =
+        |member: &Member| member.target.calls_routines || !member.target.table.triggers.is_empty();
+    let runs_code = targets.members().iter().any(runs_code);
     let as_owner =
         runs_code.then(|| definer::act_as_owner(session, declaring.table.oid)).transpose()?;
     let changed = async {
-        let assigned = Assigned::new(session, key, *action, new.is_none())?;
-        for table in [&target.table, &declaring.table] {
-            let attnums = assigned.as_ref().map(|assigned| assigned.attnums(key, table));
-            session.statement.assigned.insert(table.oid, attnums.unwrap_or_default());
+        let mut tables = Vec::with_capacity(keys.len());
+        for key in &keys {
+            let assigned = Assigned::new(session, key, *action, new.is_none())?;
+            for table in [&targets.member(key.child)?.target.table, &declaring.table] {
+                let attnums = assigned.as_ref().map(|assigned| assigned.attnums(key, table));
+                session.statement.assigned.insert(table.oid, attnums.unwrap_or_default());
+            }
+            tables.push((Arc::clone(key), assigned));
         }
-        let event = if assigned.is_some() { Event::Update } else { Event::Delete };
+        let deletes = *action == ReferentialAction::Cascade && new.is_none();
+        let event = if deletes { Event::Delete } else { Event::Update };
         triggers::before_action(session, rounds, &declaring, event).await?;
-        change_children(session, key, gone, assigned.as_ref()).await
+        let mut watch = None;
+        if runs_code {
+            let on_targets = RowWatch::new(session.state(), vec![Arc::clone(&targets)], false);
+            watch = Some(begin_watch(session, on_targets).await?);
+        }
+        change_children(session, (&targets, tables.as_slice()), gone, watch.as_deref()).await
     }
     .await;
     if as_owner.is_some() {
@@ -59,12 +88,33 @@ pub(super) async fn carry_out(
     session.statement.assigned = outer;
     // Rows that have the default values already go on to reference what is gone.
     let unchanged = changed?;
-    let left: Vec<RemovedParent> = gone
-        .iter()
-        .filter(|gone| unchanged.contains(&gone.canonical))
-        .map(RemovedParent::copy)
-        .collect();
-    if left.is_empty() { Ok(None) } else { children::refuse(session, key, &left, true).await }
+    let left = gone.iter().filter(|gone| unchanged.contains(&gone.canonical));
+    let left: Vec<RemovedParent> = left.map(RemovedParent::copy).collect();
+    if left.is_empty() {
+        return Ok(None);
+    }
+    for key in &keys {
+        if let Some(violation) = children::refuse(session, key, &left, true).await? {
+            return Ok(Some(violation));
+        }
+    }
+    Ok(None)
+}
+
+/// The key in each table that holds referencing rows.
+fn copies(key: &Arc<CompiledKey>, declaring: &TargetTree) -> Vec<Arc<CompiledKey>> {
+    if !declaring.is_declaratively_partitioned() {
+        return vec![Arc::clone(key)];
+    }
+    let all = declaring.members().iter().map(|member| &member.target);
+    let leaves = all.filter(|target| !target.table.is_declaratively_partitioned());
+    let keys = leaves.flat_map(|target| &target.foreign_keys).flat_map(|keys| &keys.references);
+    let is_copy = |own: &&Arc<CompiledKey>| {
+        own.definition.name == key.definition.name
+            && own.definition.referenced == key.definition.referenced
+            && !own.definition.is_action_disabled
+    };
+    keys.filter(is_copy).cloned().collect()
 }
 
 /// The table for which a key was declared: partitions have copies of their parents' keys.
@@ -88,21 +138,25 @@ fn declaring(session: &SessionState, key: &CompiledKey) -> Result<Arc<TargetTabl
 /// parent's rows are found when it is its turn.
 async fn change_children(
     session: &mut SessionState,
-    key: &CompiledKey,
+    (targets, tables): (&Arc<TargetTree>, &[Referencing]),
     gone: &[RemovedParent],
-    assigned: Option<&Assigned>,
+    watch: Option<&RowWatch>,
 ) -> Result<HashSet<Bytes>, Report> {
-    let targets = session.view().target_tree(key.child, &session.expression_settings())?;
-    let (mut unsent, mut unchanged) = (Unsent::new(&targets), HashSet::new());
-    let mut found = locked_children(session, key, gone, assigned).await?;
+    let (mut unsent, mut unchanged) = (Unsent::new(session, targets), HashSet::new());
+    let mut found = locked_children(session, tables, gone).await?;
+    let mut is_outdated = false;
     for parent in gone {
-        if unsent.may_be_outdated {
-            unsent.send(session, None).await?;
-            found = locked_children(session, key, std::slice::from_ref(parent), assigned).await?;
+        is_outdated |= watch.is_some_and(RowWatch::reset);
+        if is_outdated {
+            unsent.send(session).await?;
+            found = locked_children(session, tables, std::slice::from_ref(parent)).await?;
         }
-        for (row_key, row) in found.remove(&parent.canonical).unwrap_or_default() {
-            let (target, member) = (targets.root(), &targets.members()[0]);
-            let old = target.decode(&row.row)?;
+        for (at, row_key, row) in found.remove(&parent.canonical).unwrap_or_default() {
+            let (key, assigned) = &tables[at];
+            let member = targets.member(key.child)?;
+            let target = &member.target;
+            let (old, mode) = (target.decode(&row.row)?, lock_mode(assigned.as_ref(), target));
+            let held = HeldRow { key: row_key, stored: &old, mode, action: "updated" };
             if let Some(assigned) = assigned {
                 let before = target.visible_of(&old);
                 let new = assigned.applied(key, parent, before.clone())?;
@@ -110,50 +164,45 @@ async fn change_children(
                     unchanged.insert(parent.canonical.clone());
                     continue;
                 }
-                let new = update_row(session, target, (&row_key, &old), new, &mut unsent).await?;
                 if parent.action == ReferentialAction::SetDefault
                     && !target.table.triggers.is_empty()
                 {
                     unchanged.insert(parent.canonical.clone());
                 }
-                if let Some(mut new) = new {
-                    let (checks, writes) = (RowChecks::default(), &mut unsent.writes);
-                    add_new_row(session, member, &checks, (row_key, &old), &mut new, writes)
-                        .await?;
-                }
-            } else if delete_row(session, target, (&row_key, &old), &mut unsent).await? {
-                add_removal(target, session, &row_key, &old, &mut unsent.writes).await?;
+                let (checks, row) = (RowChecks::default(), (held, member.shown(new)));
+                write_changed(session, targets, member, &checks, row, &unsent).await?;
+            } else {
+                remove(session, target, &HeldRow { action: "deleted", ..held }, &unsent).await?;
             }
-            if unsent.writes.bytes() >= WRITE_SET_BYTES_MAX {
-                unsent.send(session, None).await?;
-            }
+            unsent.send_if_large(session).await?;
         }
     }
-    unsent.send(session, None).await?;
+    unsent.send(session).await?;
     Ok(unchanged)
 }
 
-/// Finds and locks the referencing rows; gives them with their keys, by what they reference.
+/// Finds and locks the referencing rows.
 async fn locked_children(
     session: &mut SessionState,
-    key: &CompiledKey,
+    tables: &[Referencing],
     gone: &[RemovedParent],
-    assigned: Option<&Assigned>,
-) -> Result<HashMap<Bytes, Vec<(Bytes, FoundRow)>>, Report> {
-    let target = children::child_table(session, key)?;
-    let mut by_parent: HashMap<Bytes, Vec<_>> = HashMap::new();
-    for _ in 0..ATTEMPTS_MAX {
-        let found = children::find(session, key, gone).await?;
-        if found.is_empty() {
-            return Ok(by_parent);
+) -> Result<LockedChildren, Report> {
+    let mut by_parent = LockedChildren::new();
+    'tables: for (at, (key, assigned)) in tables.iter().enumerate() {
+        let target = children::child_table(session, key)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let found = children::find(session, key, gone).await?;
+            let Some(locked) = lock(session, &target, &found, assigned.as_ref()).await? else {
+                continue;
+            };
+            for (child, row) in found.into_iter().zip(locked) {
+                by_parent.entry(child.parent).or_default().push((at, child.key, row));
+            }
+            continue 'tables;
         }
-        let Some(locked) = lock(session, &target, &found, assigned).await? else { continue };
-        for (child, row) in found.into_iter().zip(locked) {
-            by_parent.entry(child.parent).or_default().push((child.key, row));
-        }
-        return Ok(by_parent);
+        return Err(concurrent_change(false));
     }
-    Err(concurrent_change(false))
+    Ok(by_parent)
 }
 
 impl RemovedParent {
@@ -241,10 +290,13 @@ impl Assigned {
         }
         Ok(row)
     }
+}
 
-    fn lock_mode(&self, target: &TargetTable) -> LockMode {
-        target.lock_mode(self.columns.iter().map(|(_, visible, _)| *visible))
-    }
+/// How an action locks the rows that it deletes, or in which it assigns these columns.
+fn lock_mode(assigned: Option<&Assigned>, target: &TargetTable) -> LockMode {
+    assigned.map_or(LockMode::ForUpdate, |assigned| {
+        target.lock_mode(assigned.columns.iter().map(|(_, visible, _)| *visible))
+    })
 }
 
 fn default_of(
@@ -253,7 +305,11 @@ fn default_of(
     position: usize,
 ) -> Result<Option<RowExpression>, Report> {
     let column = &target.table.columns[position];
-    let Some(stored) = &column.default else { return Ok(None) };
+    // As statements see it, a column without a default has that of its domain.
+    let relation = session.view().relation(&target.schema_name, &target.table.name);
+    let mut shown = relation.iter().flat_map(|relation| &relation.columns);
+    let shown = shown.find(|shown| shown.attnum == column.attnum);
+    let Some(stored) = shown.and_then(|shown| shown.default.as_ref()) else { return Ok(None) };
     let settings = session.expression_settings();
     let bound = compiler::bind_stored(stored, &[], column.ty, &settings.for_definition())
         .map_err(|e| e.report())?;
@@ -268,7 +324,7 @@ async fn lock(
     found: &[Child],
     assigned: Option<&Assigned>,
 ) -> Result<Option<Vec<FoundRow>>, Report> {
-    let mode = assigned.map_or(LockMode::ForUpdate, |assigned| assigned.lock_mode(target));
+    let mode = lock_mode(assigned, target);
     let (wait, bound, coordinator) =
         (session.lock_wait(), session.transaction.bound(), Arc::clone(&session.coordinator));
     let transaction = session.transaction.transaction(&coordinator).await?;

@@ -191,8 +191,8 @@ async fn newest(session: &SessionState) -> Result<Arc<StatementContext>, Report>
     let changed = Arc::make_mut(&mut context);
     changed.read.at = ReadAt::Snapshot(snapshot.at());
     changed.kept = Some(snapshot);
-    // The locks say all that the commit must know.
-    changed.reads = None;
+    // The locks say all that the commit must know, unless a return to a savepoint frees them.
+    changed.reads = session.transaction.work().and_then(|work| work.lock_reads()).cloned();
     changed.freshness = IndexFreshness::Strong;
     Ok(context)
 }

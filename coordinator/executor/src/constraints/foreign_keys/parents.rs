@@ -411,6 +411,11 @@ impl<'a> Lookup<'a> {
                 .map(|wanted| self.local_location(index, wanted))
                 .collect::<Result<Vec<_>, Report>>()?,
         };
+        if let Some(work) = session.transaction.work() {
+            for Location { group, partition, key } in locations.iter().flatten() {
+                work.note_looked_up(index.storage, (*group, *partition), [&key[..]]);
+            }
+        }
         get(&session.coordinator, &reading, index.storage, locations).await
     }
 

@@ -1,0 +1,107 @@
+//! The state of a session before a statement, to which it returns before the statement runs again.
+//!
+//! All that ROLLBACK TO would undo is undone here too, except that locks may stay. Sequences and
+//! the session's own advisory locks belong to no transaction, and keep what an attempt did to them.
+
+use std::sync::Arc;
+
+use common::error::Report;
+use schema::settings::Settings;
+use schema::settings::scope::SettingsScope;
+use txn::deferred::DeferredMark;
+use txn::pending_notifications::PendingMark;
+use txn::transaction::Mark;
+
+use super::attempt::runs_code;
+use crate::cursors::Cursor;
+use crate::prepared::Prepared;
+use crate::session::SessionState;
+
+/// See the module. Only what the statement can change is recorded.
+pub(super) struct StatementStart {
+    writes: Mark,
+    schema_changes: usize,
+    notices: usize,
+    deferred: Option<DeferredMark>,
+    of_built_ins: Option<BuiltInEffects>,
+    of_code: Option<Box<CodeEffects>>,
+}
+
+/// What volatile built-in functions change. The point path calls none.
+struct BuiltInEffects {
+    notifications: PendingMark,
+    settings: usize,
+}
+
+/// What only triggers and user-defined functions change.
+struct CodeEffects {
+    settings: Settings,
+    scope: SettingsScope,
+    cursors: Vec<Arc<Cursor>>,
+}
+
+/// What becomes of the locks of an attempt.
+#[derive(Clone, Copy)]
+pub(super) enum Locks {
+    Keep,
+    Release,
+}
+
+impl StatementStart {
+    pub(super) fn new(session: &mut SessionState, prepared: &Prepared) -> Self {
+        let may_defer = prepared.has_consequences || prepared.bound.calls_routines;
+        let nests = runs_code(prepared) || (prepared.has_consequences && prepared.point.is_none());
+        Self {
+            writes: session.transaction.mark(),
+            schema_changes: session.schema_changes.as_ref().map_or(0, |changes| changes.len()),
+            notices: session.notices.len(),
+            deferred: may_defer.then(|| session.transaction.deferred_mark()),
+            of_built_ins: (prepared.point.is_none() || prepared.has_consequences).then(|| {
+                BuiltInEffects {
+                    notifications: session.notifications.mark(),
+                    settings: session.set_by_functions.lock().len(),
+                }
+            }),
+            of_code: (nests && session.settings_scope.is_open()).then(|| {
+                Box::new(CodeEffects {
+                    settings: session.settings.clone(),
+                    scope: session.settings_scope.clone(),
+                    cursors: session.cursors.all(),
+                })
+            }),
+        }
+    }
+
+    /// Undoes what the statement has done.
+    pub(super) async fn restore(
+        &self,
+        session: &mut SessionState,
+        locks: Locks,
+    ) -> Result<(), Report> {
+        match locks {
+            Locks::Keep => session.transaction.undo_writes(&self.writes).await?,
+            Locks::Release => session.transaction.undo(&self.writes).await?,
+        }
+        if let Some(changes) = &session.schema_changes {
+            changes.back_to(self.schema_changes).await?;
+        }
+        session.notices.truncate(self.notices);
+        if let Some(deferred) = &self.deferred {
+            session.transaction.forget_deferred(deferred);
+        }
+        if let Some(before) = &self.of_built_ins {
+            session.notifications.back_to(before.notifications);
+            session.set_by_functions.lock().truncate(before.settings);
+        }
+        if let Some(before) = &self.of_code {
+            session.settings = before.settings.clone();
+            session.settings_scope = before.scope.clone();
+            for cursor in session.cursors.all() {
+                if !before.cursors.iter().any(|known| Arc::ptr_eq(known, &cursor)) {
+                    session.cursors.close(&cursor.name);
+                }
+            }
+        }
+        Ok(())
+    }
+}
