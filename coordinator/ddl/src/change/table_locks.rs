@@ -7,7 +7,7 @@ use catalog::objects::Table;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
-use executor::locks::lock_table::lock_current;
+use executor::locks::lock_table::lock_table;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
 
@@ -44,7 +44,7 @@ pub(crate) async fn locked_in(
     if own.as_ref().is_none_or(|table| changes.as_ref().is_some_and(|it| it.has_made(table))) {
         return Ok(own);
     }
-    lock_current(session, oid, mode).await?;
+    lock_table(session, oid, mode).await?;
     if let Some(changes) = changes {
         changes.note_read(oid);
     }

@@ -157,25 +157,13 @@ struct LockRequest {
 
 /// Locks a table for the open block; plain reads go on. Afterwards the session sees all changes of
 /// the transactions that it has waited for.
-pub async fn lock_current(
+pub async fn lock_table(
     session: &mut SessionState,
     table: Oid,
     mode: LockMode,
 ) -> Result<(), Report> {
     let wanted = LockRequest { mode, stops_readers: false, wait: session.lock_wait() };
     lock_following(session, table, wanted, |_, _| true).await
-}
-
-/// The same for a table that a state has, which may be outdated.
-pub async fn lock_table(
-    session: &mut SessionState,
-    state: &CatalogState,
-    table: &Table,
-    mode: LockMode,
-) -> Result<(), Report> {
-    lock_current(session, table.oid, mode).await?;
-    let is_same = session.state().table_ref(table.oid) == state.table_ref(table.oid);
-    if is_same { Ok(()) } else { Err(outdated()) }
 }
 
 /// Locks a table that is being dropped at the workers that are up. Whatever one that is down still
