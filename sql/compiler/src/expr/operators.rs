@@ -15,6 +15,7 @@ use tree::{Compared, Comparison, Expr as Tree, Kind, Operator, RowOperator};
 use crate::context::Compiler;
 use crate::context::environment::Environment;
 use crate::error::Result;
+use crate::expr::rows::constructor;
 
 /// From this many constants on, IN is a list and no chain of comparisons.
 const LIST_MIN: usize = 3;
@@ -129,6 +130,7 @@ impl Compiler<'_> {
                 }
                 if op == "=" { all } else { Expr::Not(Box::new(all)) }
             }
+            _ if let Some(order) = self.volatile_order(left, operator, right) => order,
             _ => {
                 let strict = &op.replace('=', "");
                 let last = left.len() - 1;
@@ -140,6 +142,42 @@ impl Compiler<'_> {
             }
         };
         Ok(TypedExpr::new(expr, Scalar::Bool))
+    }
+
+    /// `<` and its relatives for rows with a volatile entry, which the general form would compute
+    /// once for `<` and again for `=`.
+    fn volatile_order(
+        &self,
+        left: &[TypedExpr],
+        operator: &RowOperator,
+        right: &[TypedExpr],
+    ) -> Option<Expr> {
+        if !left.iter().chain(right).any(|entry| self.is_volatile(&entry.expr)) {
+            return None;
+        }
+        let [left, right] = self.rows_of_keys(left, operator, right)?;
+        let rows = resolve::array_constructor(&self.cx(), vec![right]).ok()?;
+        Some(resolve::any_all_rows(left.expr, &operator.symbol, rows.expr, false))
+    }
+
+    /// The sides of a built-in comparison as the rows that [`resolve::any_all_rows`] takes.
+    pub(super) fn rows_of_keys(
+        &self,
+        left: &[TypedExpr],
+        operator: &RowOperator,
+        right: &[TypedExpr],
+    ) -> Option<[TypedExpr; 2]> {
+        if !operator.user_defined.is_empty() {
+            return None;
+        }
+        let (mut own, mut theirs) = (Vec::new(), Vec::new());
+        for (left, right) in left.iter().zip(right) {
+            let operands = [left.clone(), right.clone()];
+            let [left, right] = resolve::comparison_keys(&self.cx(), &operator.symbol, operands)?;
+            own.push(left);
+            theirs.push(right);
+        }
+        Some([constructor(own), constructor(theirs)])
     }
 
     pub(crate) fn is_distinct(

@@ -20,7 +20,6 @@ use crate::context::placeholders::has_set;
 use crate::context::plan::Plan;
 use crate::context::relation::Relation;
 use crate::error::{CompileError, Result};
-use crate::expr::rows::constructor;
 
 /// The rows that decide a quantified comparison: those of which the operator says this.
 #[derive(Clone, Copy)]
@@ -287,20 +286,14 @@ impl Compiler<'_> {
         relation: &Relation,
     ) -> Option<Expr> {
         let is_volatile = left.iter().any(|value| self.is_volatile(&value.expr));
-        if !is_volatile || !sought.op.user_defined.is_empty() {
+        if !is_volatile {
             return None;
         }
-        let (mut own, mut theirs) = (Vec::new(), Vec::new());
-        for (value, column) in left.iter().zip(&relation.columns) {
-            let operands = [value.clone(), column.value.clone()];
-            let [value, column] =
-                resolve::comparison_keys(&self.cx(), &sought.op.symbol, operands)?;
-            own.push(value);
-            theirs.push(column);
-        }
-        let rows = self.only_column(relation.plan.clone(), constructor(theirs)).ok()?;
+        let columns: Vec<_> = relation.columns.iter().map(|it| it.value.clone()).collect();
+        let [own, theirs] = self.rows_of_keys(left, sought.op, &columns)?;
+        let rows = self.only_column(relation.plan.clone(), theirs).ok()?;
         let rows = self.array_of_rows(rows).ok()?.expr;
-        Some(resolve::any_all_rows(constructor(own).expr, &sought.op.symbol, rows, !sought.truth))
+        Some(resolve::any_all_rows(own.expr, &sought.op.symbol, rows, !sought.truth))
     }
 
     /// Whether the operator gives NULL for a row. A comparison of one value does so for NULLs

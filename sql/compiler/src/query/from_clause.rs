@@ -75,7 +75,7 @@ impl Compiler<'_> {
             }
             SourceKind::Cte(id) => {
                 let (cte, seen) = ctes.and_then(|ctes| ctes.find(*id)).ok_or_else(missing)?;
-                self.cte_relation(&cte, &seen)?
+                self.with_all_effects(self.cte_relation(&cte, &seen)?)
             }
             SourceKind::Given(name) => self.program_rows(name, item),
             SourceKind::Subquery(query) => self.query(query, outer, ctes)?,

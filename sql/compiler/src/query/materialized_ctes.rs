@@ -123,6 +123,17 @@ impl Compiler<'_> {
         Ok((relation, self.expansions.get() - before >= LARGE_EXPANSIONS))
     }
 
+    /// A WITH query calls its volatile functions for all its rows, whichever its reader keeps. So
+    /// it gets a limit without a count, which no condition passes.
+    pub(super) fn with_all_effects(&self, mut rows: Relation) -> Relation {
+        if self.has_effects(&rows.plan.relation) {
+            let input = Box::new(rows.plan.relation.take());
+            rows.plan.relation =
+                logical::relation::Relation::Limit { input, skip: None, fetch: None };
+        }
+        rows
+    }
+
     /// The rows of an array of them.
     pub(crate) fn kept_relation(&self, array: &TypedExpr) -> Result<Relation> {
         let rows = self.elements_of(array.clone())?;
