@@ -16,6 +16,7 @@ use syntax::statement::Statement;
 use syntax::statement::role::RoleStatement;
 use syntax::table::action::TableAction;
 
+use crate::change::consequences::Consequences;
 use crate::change::transaction::{NewestRows, end_alone, refuse_in_block};
 use crate::database::schemas::{create_schema, rename_schema};
 use crate::database::{databases, extension};
@@ -29,8 +30,8 @@ use crate::table::{create_table, split_merge, truncate};
 use crate::user_type::type_statements;
 use crate::view::{materialized, views};
 use crate::{
-    change, comment, event_trigger, maintenance, publication, rule, sequence, statistics,
-    subscription, trigger,
+    comment, event_trigger, maintenance, publication, rule, sequence, statistics, subscription,
+    trigger,
 };
 
 mod alter_relation;
@@ -99,7 +100,7 @@ async fn execute_plain(
                 if truncate.restarts_identity {
                     session.begin_schema_changes().await?;
                 }
-                let consequences = change::consequences::Consequences::begin(session);
+                let consequences = Consequences::begin(session);
                 let done = truncate::truncate(session, truncate, is_alone).await?;
                 consequences.carry_out(session).await.map(|()| done)
             };
@@ -131,7 +132,7 @@ async fn execute_in_transaction(
     // Such a one changes the catalog step by step, and has a transaction for its lock alone.
     let is_online = matches!(tree, Statement::AlterTable(alter) if stands_alone(session) && alter_relation::is_online(session, alter));
     let is_alone = !matches!(tree, Statement::CreateIndex(_)) && session.open_block(true);
-    let consequences = change::consequences::Consequences::begin(session);
+    let consequences = Consequences::begin(session);
     let work = async {
         if !is_online {
             session.begin_schema_changes().await?;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use binder::expr::type_name::name_of;
 use catalog::objects::{Index, IndexColumn, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -28,17 +29,6 @@ pub async fn has_row(
 ) -> Result<bool, Report> {
     let query = Query::from(Select::of([Expr::number(1)]).reading(source).filtered(condition));
     Ok(!rows_of(session, query.limited(1), &[Scalar::Int4.into()]).await?.is_empty())
-}
-
-/// The text in a query's first row.
-pub(crate) async fn first_text(
-    session: &mut SessionState,
-    query: Query,
-) -> Result<Option<String>, Report> {
-    let row = rows_of(session, query, &[Scalar::Text.into()]).await?.into_iter().next();
-    Ok(row
-        .and_then(|row| row.into_iter().next())
-        .and_then(|value| if let Datum::Text(text) = value { Some(text) } else { None }))
 }
 
 /// All rows of a query, as values of these types.
@@ -72,14 +62,19 @@ pub(crate) async fn rows_with(
     }
 }
 
-/// A value as a constant that is read as the type of what it is compared with.
+/// A value as a constant that is read as the type of what it is compared with. A composite value
+/// names its type, because the operators of rows take any.
 pub fn literal(value: &Datum, ty: SqlType) -> Expr {
-    Expr::string(types::value::text_output::to_text(value, ty, &FormatSettings::default()))
+    let text = types::value::text_output::to_text(value, ty, &FormatSettings::default());
+    match Some(ty).filter(|ty| ty.scalar.is_row()).and_then(|ty| name_of(ty).ok()) {
+        Some(name) => Expr::string(text).cast(name),
+        None => Expr::string(text),
+    }
 }
 
 /// Whether a value is not NULL as keys see it. Unlike IS NOT NULL, it holds for a composite value
 /// with NULL fields.
-pub(crate) fn is_present(value: Expr) -> Expr {
+pub fn is_present(value: Expr) -> Expr {
     Expr::call("num_nulls", [value]).binary("=", Expr::number(0))
 }
 

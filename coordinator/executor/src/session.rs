@@ -209,7 +209,6 @@ impl SessionState {
             coordinator: Arc::clone(&self.coordinator),
             memory: Arc::clone(&self.sequences),
             state: Arc::clone(state),
-            has_schema_changes: self.schema_changes.is_some(),
             locks: Arc::clone(&self.locks),
             wait: self.lock_wait(),
         }

@@ -194,7 +194,6 @@ impl SystemContext {
             coordinator: Arc::clone(coordinator),
             memory: Arc::clone(&self.sequences),
             state: Arc::clone(&self.catalog),
-            has_schema_changes: self.has_schema_changes,
             locks: Arc::clone(locks),
             wait: self.wait,
         })

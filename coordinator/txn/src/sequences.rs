@@ -15,7 +15,7 @@ pub mod supply;
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use catalog::objects::{Sequence, SequencePosition, SequenceRestart};
 use catalog::sequences::{self, Run, SequenceState};
@@ -32,6 +32,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::advisory_locks::SessionLocks;
 use crate::coordinator::{CATALOG_WAIT, Coordinator};
+use crate::schema_changes::SchemaChanges;
 
 /// How often a call is repeated because a change of its sequence has begun meanwhile.
 const ATTEMPTS_MAX: usize = 100;
@@ -46,6 +47,8 @@ struct Seen {
     last: Option<Oid>,
     /// The positions of sequences that only this session's uncommitted changes know, by generation.
     own: BTreeMap<(Oid, u64), SequencePosition>,
+    /// Those of the open transaction.
+    changes: Weak<SchemaChanges>,
 }
 
 impl Seen {
@@ -68,6 +71,15 @@ impl SequenceMemory {
         seen.last = Some(sequence);
     }
 
+    /// The open transaction begins to change the schema.
+    pub fn follow(&self, changes: &Arc<SchemaChanges>) {
+        self.0.lock().changes = Arc::downgrade(changes);
+    }
+
+    fn changes(&self) -> Option<Arc<SchemaChanges>> {
+        self.0.lock().changes.upgrade()
+    }
+
     /// DISCARD SEQUENCES.
     pub fn discard(&self) {
         let mut seen = self.0.lock();
@@ -78,7 +90,7 @@ impl SequenceMemory {
     /// Writes into changes that are about to be committed the state of the session's own sequences;
     /// they are everybody's from then on.
     pub fn settle(&self, changes: &mut [Change]) {
-        let mut seen = self.0.lock();
+        let seen = self.0.lock();
         for change in changes {
             if let Change::PutSequence(sequence) = change
                 && let Some(position) = seen.own_position(sequence)
@@ -86,7 +98,8 @@ impl SequenceMemory {
                 sequence.restart = SequenceRestart { generation: sequence.generation, position };
             }
         }
-        seen.own.clear();
+        drop(seen);
+        self.forget_own();
     }
 
     /// Forgets the generations that ROLLBACK TO has undone, before a change uses their numbers
@@ -97,9 +110,11 @@ impl SequenceMemory {
         });
     }
 
-    /// Forgets the session's own sequences: their changes were rolled back.
+    /// Forgets the session's own sequences: their transaction ends.
     pub fn forget_own(&self) {
-        self.0.lock().own.clear();
+        let mut seen = self.0.lock();
+        seen.own.clear();
+        seen.changes = Weak::new();
     }
 }
 
@@ -119,15 +134,16 @@ pub struct SequenceReader {
     pub memory: Arc<SequenceMemory>,
     /// The state that the statement sees.
     pub state: Arc<CatalogState>,
-    /// Whether that has uncommitted changes of the session.
-    pub has_schema_changes: bool,
     pub locks: Arc<SessionLocks>,
     pub wait: LockWait,
 }
 
 impl SequenceReader {
     fn sequence(&self, oid: Oid) -> Result<Arc<Sequence>, Report> {
-        if let Some(sequence) = self.state.sequence(oid) {
+        // A function that the statement has called may have changed the sequence.
+        let changed = self.memory.changes().map(|changes| changes.view());
+        let state = changed.as_ref().map_or(&self.state, |view| view.state());
+        if let Some(sequence) = state.sequence(oid) {
             return Ok(sequence);
         }
         let relation = self
@@ -151,7 +167,7 @@ impl SequenceReader {
     /// created or altered it.
     fn shared(&self, sequence: &Sequence) -> Result<Option<Arc<Sequence>>, Report> {
         match self.coordinator.state().sequence(sequence.oid) {
-            None if !self.has_schema_changes => Err(sequences::missing(sequence.oid)),
+            None if self.memory.changes().is_none() => Err(sequences::missing(sequence.oid)),
             known => Ok(known.filter(|known| known.generation >= sequence.generation)),
         }
     }

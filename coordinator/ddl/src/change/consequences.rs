@@ -16,6 +16,7 @@ use common::ids::Oid;
 use executor::session::SessionState;
 use partition::key::KeyColumn;
 
+use crate::change::transaction::NewestRows;
 use crate::sequence;
 use crate::table::rewrite::{Rewrite, rewrite};
 
@@ -89,12 +90,10 @@ fn encoded(table: &Table, index: &Index) -> Vec<KeyColumn> {
 
 /// Rewrites a table as it is, from its newest rows.
 async fn encode_again(session: &mut SessionState, table: Oid) -> Result<(), Report> {
-    let snapshot = session.transaction.exchange_snapshot(None);
-    let done = rewrite(session, table, |_, old| {
+    rewrite(NewestRows::of(session).await?.session(), table, |_, old| {
         let (values, fresh, dropped, more) = Default::default();
         Ok(Rewrite { table: old.clone(), values, fresh, dropped, more, source: None })
     })
-    .await;
-    session.transaction.exchange_snapshot(snapshot);
-    done.map(drop)
+    .await
+    .map(drop)
 }

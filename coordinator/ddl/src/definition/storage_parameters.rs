@@ -198,18 +198,8 @@ pub(crate) struct IndexPlacement {
     pub(crate) clause: Option<PartitionClause>,
 }
 
-/// Reads and checks the parameters of an index that is not unique.
-pub(crate) fn index_placement(
-    table: &Table,
-    shape: IndexShape<'_>,
-    written: Option<&PartitionClause>,
-    parameters: &[Parameter],
-) -> Result<IndexPlacement, Report> {
-    index_placement_in(table, None, shape, written, parameters)
-}
-
 /// Reads and checks the parameters of an index on a table with the partitions of `map`.
-pub(crate) fn index_placement_in(
+pub(crate) fn index_placement(
     table: &Table,
     map: Option<&PartitionMap>,
     shape: IndexShape<'_>,
@@ -273,7 +263,8 @@ pub(crate) fn function_index_placement(
     parameters: &[Parameter],
 ) -> Result<IndexPlacement, Report> {
     let global = [(SCOPE.to_owned(), "global".to_owned())];
-    let placement = index_placement(table, shape, written, &[&global[..], parameters].concat())?;
+    let placement =
+        index_placement(table, None, shape, written, &[&global[..], parameters].concat())?;
     if placement.maintenance == Maintenance::Async {
         return Err(Report::unsupported("an asynchronous index that calls user-defined functions"));
     }

@@ -30,7 +30,7 @@ use crate::definition::index_builder::{IndexDraft, copied_index};
 use crate::definition::index_keys::{KeyUse, assign_classes};
 use crate::definition::inverted::with_tokens;
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
-use crate::definition::storage_parameters::index_placement_in;
+use crate::definition::storage_parameters::index_placement;
 use crate::expression::defaults::check_generated;
 use crate::expression::stored_expression;
 use crate::lookup::columns::{attnum, column_index};
@@ -422,7 +422,7 @@ impl<'a> TableBuilder<'a> {
             let shape = IndexShape { columns: &plain, unique: true, has_entries: true };
             let map = self.map_of(new);
             let placement =
-                index_placement_in(&new.table, map.as_ref(), shape, None, &draft.parameters)?;
+                index_placement(&new.table, map.as_ref(), shape, None, &draft.parameters)?;
             let included = |name: &String| {
                 new.table
                     .column_named(name)

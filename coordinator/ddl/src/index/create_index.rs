@@ -263,7 +263,7 @@ fn define(
             &written_parameters(&create.options),
         )?
     } else {
-        storage_parameters::index_placement_in(
+        storage_parameters::index_placement(
             table,
             context.state.partition_map(table.storage).as_deref(),
             shape,

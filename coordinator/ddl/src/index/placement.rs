@@ -15,7 +15,7 @@ use crate::change::object_locks::outdated;
 use crate::change::proposal::propose_now;
 use crate::change::table_locks::locked_as;
 use crate::definition::index_builder::IndexDraft;
-use crate::definition::storage_parameters::{index_partitions_max, index_placement_in};
+use crate::definition::storage_parameters::{index_partitions_max, index_placement};
 use crate::definition::table_builder::TableBuilder;
 use crate::index::reindex;
 use crate::lookup::context::DdlContext;
@@ -44,7 +44,7 @@ pub(crate) async fn change(
     refuse_unsupported(&table, &old)?;
     let given = parameters(options);
     let wanted = merged(shown::of_index(&context.state, &table, &old), &old, &given);
-    let placement = index_placement_in(
+    let placement = index_placement(
         &table,
         context.state.partition_map(table.storage).as_deref(),
         IndexShape { columns: &old.columns, unique: table.has_key_in(&old), has_entries: true },

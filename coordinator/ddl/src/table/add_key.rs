@@ -124,6 +124,7 @@ fn refuse_parameters(table: &Table, draft: &UniqueDraft) -> Result<(), Report> {
     }
     index_placement(
         table,
+        None,
         IndexShape { columns: &[], unique: false, has_entries: true },
         None,
         &draft.parameters,

@@ -142,8 +142,8 @@ async fn rewrite_table(
         let mut stored = Table::clone(&*current(session, oid)?);
         stored.indexes.retain(|index| Some(*index) != spare_index);
         let map = context.state.partition_map(stored.storage);
-        let partitions = map.map_or(1, |map| map.partitions.len());
-        let changes = global_indexes(session, &context, &stored, &mut table, partitions).await?;
+        let map = map.ok_or_else(|| Report::internal("a table has no partition map"))?;
+        let changes = global_indexes(session, &context, &stored, &mut table, &map).await?;
         if !changes.is_empty() {
             propose_now(session, &changes).await?;
         }

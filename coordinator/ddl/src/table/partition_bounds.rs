@@ -12,12 +12,12 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use executor::inner_queries::{has_row, literal};
+use executor::inner_queries::{has_row, is_present, literal};
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use query::row_expression::RowExpression;
 use schema::partition_routing::ends;
-use syntax::ast::{Expr, ObjectName, Source, Test};
+use syntax::ast::{Expr, ObjectName, Source};
 use syntax::table::partition_clause::{BoundValues, PartitionBound as WrittenBound};
 
 use crate::change::table_locks::locked;
@@ -215,12 +215,12 @@ pub(super) fn condition(parent: &Table, bound: &PartitionBound) -> Option<Expr> 
     match (bound, columns.first()) {
         (PartitionBound::List(values), Some((column, ty))) => {
             Some(Expr::any(values.iter().map(|value| match value {
-                Datum::Null => column.clone().is(Test::Null),
+                Datum::Null => !is_present(column.clone()),
                 value => column.clone().is_same(literal(value, *ty)),
             })))
         }
         (PartitionBound::Range { from, to }, _) => {
-            let whole = columns.iter().map(|(column, _)| column.clone().is_not(Test::Null));
+            let whole = columns.iter().map(|(column, _)| is_present(column.clone()));
             let sides =
                 [within(&columns, from, (">=", ">=", ">")), within(&columns, to, ("<", "<", "<="))];
             Some(Expr::all(whole.chain(sides)))

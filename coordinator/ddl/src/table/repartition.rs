@@ -226,14 +226,8 @@ pub(super) async fn carry_out(
     template: &PartitionMap,
     caller: i32,
 ) -> Result<(), Report> {
-    let changes = global_indexes_in(
-        session,
-        &DdlContext::of(session),
-        old,
-        &mut table,
-        (Some(template), template.partitions.len()),
-    )
-    .await?;
+    let changes =
+        global_indexes(session, &DdlContext::of(session), old, &mut table, template).await?;
     let rewrite = rewrite_to(table);
     if session.schema_changes.is_none() {
         return Box::pin(mirror::repartition(session, &changes, rewrite, template, caller)).await;
@@ -383,33 +377,22 @@ fn colocated(
 }
 
 /// The changes that give the old table an empty global index for each unique key that `new` cannot
-/// check in one partition, which are noted in `new`.
+/// check in one partition of `map`, which are noted in `new`.
 pub(super) async fn global_indexes(
     session: &SessionState,
     context: &DdlContext,
     old: &Table,
     new: &mut Table,
-    partitions: usize,
+    map: &PartitionMap,
 ) -> Result<Vec<Change>, Report> {
-    let map = context.state.partition_map(old.storage);
-    global_indexes_in(session, context, old, new, (map.as_deref(), partitions)).await
-}
-
-/// The same for a table that gets the partitions of another map.
-async fn global_indexes_in(
-    session: &SessionState,
-    context: &DdlContext,
-    old: &Table,
-    new: &mut Table,
-    (map, partitions): (Option<&PartitionMap>, usize),
-) -> Result<Vec<Change>, Report> {
+    let partitions = map.partitions.len();
     let must_be_global = |index: &&Arc<Index>| {
         let shape = IndexShape {
             columns: &index.columns,
             unique: old.has_key_in(index),
             has_entries: index.has_entries(),
         };
-        index.scope == IndexScope::Local && !shape.can_be_local(new, map)
+        index.scope == IndexScope::Local && !shape.can_be_local(new, Some(map))
     };
     let rescoped: Vec<&Arc<Index>> = context.state.indexes_of(old).filter(must_be_global).collect();
     let mut ids = Ids::take(session, (rescoped.len() + 1) * (partitions + 2)).await?;

@@ -11,6 +11,7 @@ use common::datum::Datum;
 use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
 use query::stored_expression::IndexedValues;
 use rpc::worker_api::{LockMode, LockWait};
 use schema::names;
@@ -21,7 +22,7 @@ use syntax::ast::{Call, Expr, ObjectName, Query, Select, Source, Test, TypeName}
 use txn::transaction::Transaction;
 
 use crate::constraints::exclusion;
-use crate::inner_queries::{first_text, index_names, index_value, literal};
+use crate::inner_queries::{index_names, index_value, is_present, rows_with};
 use crate::locks::key_slots;
 use crate::locks::lock_rows::{lock_at, lock_keys, lock_rows};
 use crate::session::SessionState;
@@ -183,31 +184,48 @@ pub async fn check(
         let Some((stored, new)) = row.new.as_ref().map(|it| (it.as_slice(), key_of(it))) else {
             continue;
         };
-        if !new.iter().any(Datum::is_null) && row.old.as_ref().map(key_of).as_ref() != Some(&new) {
+        let may_collide = index.nulls_not_distinct || !new.iter().any(Datum::is_null);
+        if may_collide && row.old.as_ref().map(key_of).as_ref() != Some(&new) {
             written.push((stored, new));
         }
     }
     key_slots::lock(session, &view, &index, &written).await?;
-    let columns = unique.columns.iter().filter_map(|attnum| target.table.column(*attnum));
-    let is_it = |(_, values): &(&[Datum], Vec<Datum>)| {
-        Expr::all(columns.clone().zip(values).map(|(column, value)| {
-            Expr::column([&column.name]).binary("=", literal(value, column.ty))
-        }))
-    };
-    let among = match written.len() {
+    let (among, parameters) = match written.len() {
         0 => return Ok(()),
         // What waits to be checked is checked now: all others have keys of their own.
-        many if many > NAMED_MAX => true.into(),
-        _ => Expr::any(written.iter().map(is_it)),
+        many if many > NAMED_MAX => (true.into(), Vec::new()),
+        _ => has_one_of(&target.table, &index, written),
     };
     let snapshot = session.transaction.exchange_snapshot(None);
-    let found = duplicated(session, &state, &target.table, &index, among).await;
+    let found = duplicated_among(session, &state, &target.table, &index, among, parameters).await;
     session.transaction.exchange_snapshot(snapshot);
     let Some(key) = found? else { return Ok(()) };
     let message = format!("duplicate key value violates unique constraint \"{}\"", unique.name);
     let report = Report::new(SqlState::UNIQUE_VIOLATION, message)
         .with_violation(Violation::Duplicate { key, is_new: true });
     Err(target.named(report, Some(&unique.name)))
+}
+
+/// The condition that a row has one of these keys, and its parameters.
+fn has_one_of(
+    table: &Table,
+    index: &Index,
+    keys: Vec<(&[Datum], Vec<Datum>)>,
+) -> (Expr, Vec<(SqlType, Datum)>) {
+    let (mut alternatives, mut parameters) = (Vec::new(), Vec::new());
+    for (_, values) in keys {
+        let mut conditions = Vec::new();
+        for (column, value) in index.columns.iter().zip(values) {
+            conditions.push(if value.is_null() {
+                index_value(table, column).is(Test::Null)
+            } else {
+                parameters.push((column.ty(table).without_alias().without_typmod(), value));
+                index_value(table, column).binary("=", Expr::parameter(parameters.len()))
+            });
+        }
+        alternatives.push(Expr::all(conditions));
+    }
+    (Expr::any(alternatives), parameters)
 }
 
 /// A key of an index that more than one row has, among those that a condition holds for.
@@ -218,13 +236,24 @@ pub async fn duplicated(
     index: &Index,
     among: Expr,
 ) -> Result<Option<ShownKey>, Report> {
+    duplicated_among(session, state, table, index, among, Vec::new()).await
+}
+
+/// The same for a condition with parameters.
+async fn duplicated_among(
+    session: &mut SessionState,
+    state: &CatalogState,
+    table: &Table,
+    index: &Index,
+    among: Expr,
+    parameters: Vec<(SqlType, Datum)>,
+) -> Result<Option<ShownKey>, Report> {
     let mut keys = Vec::new();
     for column in &index.columns {
         let value = index_value(table, column);
         keys.push(value.collated(column.collation.map(|it| names::collation_name(state, it))));
     }
-    let not_null =
-        keys.iter().filter(|_| !index.nulls_not_distinct).map(|key| key.clone().is_not(Test::Null));
+    let not_null = keys.iter().filter(|_| !index.nulls_not_distinct).cloned().map(is_present);
     let predicate = index.predicate.as_ref().map(|it| Expr::stored(&it.definition));
     let condition = Expr::all([among].into_iter().chain(not_null).chain(predicate));
     let shown = keys.iter().map(|key| {
@@ -238,9 +267,9 @@ pub async fn duplicated(
     let having = Some(Expr::from(Call::count()).binary(">", Expr::number(1)));
     let order_by = keys.iter().cloned().map(Into::into).collect();
     let query = Query { order_by, ..Select { having, ..rows.grouped(keys) }.into() };
-    Ok(first_text(session, query.limited(1))
-        .await?
-        .map(|values| ShownKey { columns: index_names(state, table, index), values }))
+    let rows = rows_with(session, query.limited(1), parameters, &[Scalar::Text.into()]).await?;
+    let Some(Datum::Text(values)) = rows.into_iter().flatten().next() else { return Ok(None) };
+    Ok(Some(ShownKey { columns: index_names(state, table, index), values }))
 }
 
 /// ON CONFLICT cannot go by keys that may be there twice for a while: 55000.

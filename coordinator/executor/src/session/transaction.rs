@@ -29,11 +29,10 @@ impl SessionState {
         if self.schema_changes.is_none()
             && let Some(transaction) = self.transaction.transaction(&coordinator).await?
         {
-            self.schema_changes = Some(Arc::new(SchemaChanges::new(
-                &coordinator,
-                &self.connected.open_database,
-                transaction.id(),
-            )));
+            let database = &self.connected.open_database;
+            let changes = Arc::new(SchemaChanges::new(&coordinator, database, transaction.id()));
+            self.sequences.follow(&changes);
+            self.schema_changes = Some(changes);
         }
         Ok(())
     }

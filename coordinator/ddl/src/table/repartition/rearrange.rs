@@ -18,7 +18,7 @@ use schema::storage_parameters::{
     IndexShape, OF_INDEXES, OF_TABLES, Parameter, SWITCHES, colocation,
 };
 
-use super::{colocated, global_indexes_in, key_columns, refuse_declarative, rewrite_to};
+use super::{colocated, global_indexes, key_columns, refuse_declarative, rewrite_to};
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked_in;
 use crate::change::transaction::end_alone;
@@ -67,8 +67,7 @@ async fn rearrange_locked(
         .await;
     }
     let template = shared.map_or_else(|| map_of(state, old.storage, &to.rows), Ok)?;
-    let partitions = (Some(&template), template.partitions.len());
-    let mut changes = global_indexes_in(session, &context, old, &mut table, partitions).await?;
+    let mut changes = global_indexes(session, &context, old, &mut table, &template).await?;
     let so_far = state.apply(&changes, state.made_at())?;
     for wanted in &to.indexes {
         if let Some(index) = so_far.index(wanted.oid) {
