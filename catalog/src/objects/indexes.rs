@@ -213,20 +213,6 @@ impl Index {
         self.computations().any(|computation| computation.calls_routines)
     }
 
-    /// What distinguishes it from other indexes, apart from its table.
-    pub fn definition(&self, table: &super::Table) -> impl PartialEq + use<> {
-        let name = |attnum: &i16| table.column(*attnum).map(|column| column.name.clone());
-        let column = |column: &IndexColumn| {
-            let expression =
-                column.expression.as_ref().map(|expression| expression.definition.clone());
-            (name(&column.attnum), expression, column.descending, column.nulls_first)
-        };
-        let columns: Vec<_> = self.columns.iter().map(column).collect();
-        let include: Vec<_> = self.include.iter().map(name).collect();
-        let predicate = self.predicate.as_ref().map(|predicate| predicate.definition.clone());
-        (columns, include, predicate, self.unique, self.method.clone())
-    }
-
     /// Whether an access method has an entry of each row's values.
     pub fn has_entries_by(method: Option<&str>) -> bool {
         !matches!(method, Some("gin" | "gist" | "spgist" | "bloom" | "hnsw" | "ivfflat"))

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use catalog::objects::{
-    Column, Enforcement, ForeignKey, Generated, Index, ReferentialAction, Table,
+    Column, Enforcement, ForeignKey, Generated, Index, ReferentialAction, Table, UniqueConstraint,
 };
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use schema::counterparts::Counterparts;
 use schema::foreign_keys::comparison;
 use schema::names::{generated_name, split_name};
 use syntax::ast::ObjectName;
@@ -104,6 +105,7 @@ impl TableBuilder<'_> {
             Some(found) => found,
             None => self.referenced_key(new, &parent, draft)?,
         };
+        self.refuse_incomplete_key(&parent, unique, draft)?;
         let attnums = columns.iter().filter_map(|attnum| table.column(*attnum));
         refuse_generated(attnums, draft)?;
         if columns.len() != referenced_columns.len() {
@@ -132,6 +134,29 @@ impl TableBuilder<'_> {
         };
         refuse_types(table, &parent, &key)?;
         Ok(key)
+    }
+
+    /// Refuses a key that ONLY has given to a partitioned table, for as long as a partition lacks it.
+    fn refuse_incomplete_key(
+        &self,
+        parent: &Table,
+        unique: Oid,
+        draft: &ForeignDraft,
+    ) -> Result<(), Report> {
+        let lacks_it = |partition: &Arc<Table>| {
+            let pairs = Counterparts::new(self.state, parent, partition);
+            let is_it = |key: &UniqueConstraint| {
+                key.oid == unique || key.enforced_by == Enforcement::Index(unique)
+            };
+            pairs.keys().iter().any(|(model, own)| is_it(model) && own.is_none())
+                || pairs.indexes().iter().any(|(model, own)| model.oid == unique && own.is_none())
+        };
+        if parent.is_declaratively_partitioned()
+            && self.state.descendants(parent.oid).iter().any(lacks_it)
+        {
+            return Err(missing_key(parent, draft));
+        }
+        Ok(())
     }
 
     fn referenced_table(&self, own: &Table, name: &ObjectName) -> Result<Arc<Table>, Report> {
@@ -165,12 +190,12 @@ impl TableBuilder<'_> {
         parent: &Table,
         draft: &ForeignDraft,
     ) -> Result<(Vec<i16>, Oid), Report> {
-        let by = |unique: &catalog::objects::UniqueConstraint| match unique.enforced_by {
+        let by = |unique: &UniqueConstraint| match unique.enforced_by {
             Enforcement::TableKey => unique.oid,
             Enforcement::Index(index) => index,
         };
-        let refuse_deferrable = |unique: &catalog::objects::UniqueConstraint, what: &str| {
-            match parent.timing_of(unique) {
+        let refuse_deferrable =
+            |unique: &UniqueConstraint, what: &str| match parent.timing_of(unique) {
                 Some(_) => {
                     let message = format!(
                         "cannot use a deferrable {what} for referenced table \"{}\"",
@@ -179,14 +204,9 @@ impl TableBuilder<'_> {
                     Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
                 }
                 None => Ok(()),
-            }
-        };
+            };
         if draft.referenced_columns.is_empty() {
-            let missing =
-                || format!("there is no primary key for referenced table \"{}\"", parent.name);
-            let key = parent
-                .primary_key()
-                .ok_or_else(|| Report::new(SqlState::UNDEFINED_OBJECT, missing()))?;
+            let key = parent.primary_key().ok_or_else(|| missing_key(parent, draft))?;
             refuse_deferrable(key, "primary key")?;
             return Ok((key.columns.clone(), by(key)));
         }
@@ -212,13 +232,7 @@ impl TableBuilder<'_> {
             .map(Arc::as_ref)
             .chain(own)
             .find(|i| i.unique && i.predicate.is_none() && is_wanted(&attnums(i)));
-        let missing = || {
-            format!(
-                "there is no unique constraint matching given keys for referenced table \"{}\"",
-                parent.name
-            )
-        };
-        let index = index.ok_or_else(|| Report::new(SqlState::INVALID_FOREIGN_KEY, missing()))?.oid;
+        let index = index.ok_or_else(|| missing_key(parent, draft))?.oid;
         Ok((wanted, index))
     }
 
@@ -246,6 +260,15 @@ impl TableBuilder<'_> {
             number += 1;
         }
     }
+}
+
+/// The error for a table that has no key to reference.
+fn missing_key(parent: &Table, draft: &ForeignDraft) -> Report {
+    let (state, what) = match draft.referenced_columns.is_empty() {
+        true => (SqlState::UNDEFINED_OBJECT, "primary key"),
+        false => (SqlState::INVALID_FOREIGN_KEY, "unique constraint matching given keys"),
+    };
+    Report::new(state, format!("there is no {what} for referenced table \"{}\"", parent.name))
 }
 
 /// The columns and the index of the key with WITHOUT OVERLAPS that is referenced, if one is.

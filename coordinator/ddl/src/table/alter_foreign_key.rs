@@ -9,6 +9,7 @@ use std::sync::Arc;
 use catalog::objects::{ForeignKey, Table};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
+use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -219,34 +220,64 @@ pub(super) async fn validate_rows(
     }
     let child = &current(session, table)?;
     let parent = current(session, key.referenced)?;
-    let (child_source, parent_source) = (source_of(child), source_of(&parent));
     if key.has_period {
         let session = &mut *AsOwner::of(session, child.oid)?;
-        return periods::validate(session, child, key, (child_source, parent_source)).await;
+        return periods::validate(session, child, key, (source_of(child), source_of(&parent)))
+            .await;
     }
-    let state = session.state();
+    match find_key(session, (child, key), &parent, false).await? {
+        Some(values) => Err(violation_of_existing(&session.state(), child, key, &values, session)?),
+        None => Ok(()),
+    }
+}
+
+/// 23503 if a row references one in a partition that leaves the referenced table. That also holds
+/// for a key that is not validated, whose other rows may have no parent.
+pub(super) async fn refuse_references(
+    session: &mut SessionState,
+    (child, key): (&Arc<Table>, &ForeignKey),
+    partition: &Table,
+) -> Result<(), Report> {
+    let Some(values) = find_key(session, (child, key), partition, true).await? else {
+        return Ok(());
+    };
+    let message = format!(
+        "removing partition \"{}\" violates foreign key constraint \"{}\"",
+        partition.name, key.name
+    );
+    let violation = violation_of_existing(&session.state(), child, key, &values, session)?;
+    Err(violation.with(|violation| violation.message = message))
+}
+
+/// The key of some referencing row that has a parent in `among`, or of one that has none there.
+/// That is the referenced table or a partition of it.
+async fn find_key(
+    session: &mut SessionState,
+    (child, key): (&Arc<Table>, &ForeignKey),
+    among: &Table,
+    has_parent: bool,
+) -> Result<Option<Vec<Datum>>, Report> {
+    let (state, parent) = (session.state(), current(session, key.referenced)?);
     let own = key.columns.iter().filter_map(|attnum| child.column(*attnum));
     let own: Vec<Expr> = own.map(|column| Expr::column(["fk", &column.name])).collect();
     let referenced = key.referenced_columns.iter().filter_map(|attnum| parent.column(*attnum));
     let referenced =
         referenced.map(|column| (Expr::column(["pk", &column.name]), column.collation));
-    let is_missing = Expr::all(referenced.clone().take(1).map(|(column, _)| column.is(Test::Null)));
+    let test = if has_parent { Expr::is_not } else { Expr::is };
+    let is_wanted = Expr::all(referenced.clone().take(1).map(|(it, _)| test(it, Test::Null)));
     let pairs = own.iter().zip(referenced).map(|(own, (other, collation))| {
         own.clone().binary("=", other.collated(collation.map(|it| collation_name(&state, it))))
     });
     let condition = JoinCondition::On(Expr::all(pairs));
-    let joins = vec![Join { kind: JoinKind::Left, right: parent_source.named("pk"), condition }];
+    let joins = vec![Join { kind: JoinKind::Left, right: source_of(among).named("pk"), condition }];
     let not_null = own.iter().map(|column| column.clone().is_not(Test::Null));
     let has_key = if key.is_full { Expr::any(not_null) } else { Expr::all(not_null) };
-    let rows = Select::of(own).reading(FromItem { first: child_source.named("fk"), joins });
-    let query = Query::from(rows.filtered(Expr::all([is_missing, has_key]))).limited(1);
+    let rows = Select::of(own).reading(FromItem { first: source_of(child).named("fk"), joins });
+    let query = Query::from(rows.filtered(Expr::all([is_wanted, has_key]))).limited(1);
     let types: Vec<_> =
         key.columns.iter().filter_map(|attnum| child.column(*attnum)).map(|c| c.ty).collect();
     let rows = rows_of(&mut *AsOwner::of(session, child.oid)?, query, &types).await?;
-    match rows.into_iter().next() {
-        Some(values) => Err(violation_of_existing(&session.state(), child, key, &values, session)?),
-        None => Ok(()),
-    }
+    Ok(rows.into_iter().next())
 }
 
 /// The rows of a table that a foreign key covers: those of its partitions, but not of its children.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use catalog::objects::{Column, ForeignKey, Generated, Inheritance, Table, View};
+use catalog::objects::{Column, ForeignKey, Generated, Inheritance, Sequence, Table, View};
 use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::ids::Oid;
@@ -12,6 +12,7 @@ use executor::session::SessionState;
 use types::text::quoting::quote_ident;
 
 use crate::change::proposal::{propose_now, redefine};
+use crate::change::table_locks::locked;
 use crate::dependency::column_dependents::{
     reads, server_uses, triggers_on_column, without_column,
 };
@@ -58,9 +59,11 @@ pub(super) async fn drop(
     refuse_partition_key(&table, name, "drop")?;
     alteration.check_only(session, Propagated::DropColumn)?;
     let only = alteration.only;
-    let mut waiting = vec![table.oid];
+    let (mut waiting, mut reached) = (vec![table.oid], Vec::new());
+    let before = DdlContext::of(session);
     while let Some(oid) = waiting.pop() {
         let gone = drop_in(session, oid, name, cascade).await?;
+        reached.push(oid);
         for child in children(session, oid) {
             let child = alteration.open(session, child).await?;
             let is_only_inherited = |it: &Column| it.inheritance == Inheritance::FROM_PARENT;
@@ -78,6 +81,54 @@ pub(super) async fn drop(
             })
             .await?;
         }
+    }
+    // The defaults of the children's columns have gone with these by now.
+    for table in reached.iter().filter_map(|oid| before.state.table(*oid)) {
+        let column = &table.columns[column_index(&table, name)?];
+        let what = describe_column(&before, &table, column);
+        let owned = before.state.sequences_of(table.oid);
+        let owned: Vec<_> = owned
+            .filter(|it| it.owner.is_some_and(|owner| owner.attnum == column.attnum))
+            .collect();
+        for sequence in owned {
+            drop_defaults_using(session, sequence, &what, cascade).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Drops the defaults that still use a sequence which has gone with what `what` describes.
+pub(super) async fn drop_defaults_using(
+    session: &mut SessionState,
+    sequence: &Sequence,
+    what: &str,
+    cascade: bool,
+) -> Result<(), Report> {
+    let context = DdlContext::of(session);
+    let uses_it = |column: &Column| {
+        column.default.as_ref().is_some_and(|it| it.classes().contains(&sequence.oid))
+    };
+    let mut tables = Vec::new();
+    let mut dependents = Dependents::default();
+    for table in context.state.tables_mentioning(sequence.oid) {
+        for column in table.visible_columns().filter(|column| uses_it(column)) {
+            let default = format!("default value for {}", describe_column(&context, table, column));
+            dependents.note(default, &format!("sequence {}", quote_ident(&sequence.name)));
+            tables.push(table.oid);
+        }
+    }
+    dependents.report(session, what, cascade)?;
+    for oid in tables {
+        Box::pin(locked(session, oid)).await?;
+        redefine(session, oid, |table, _| {
+            for column in &mut table.columns {
+                if uses_it(column) {
+                    column.default = None;
+                }
+            }
+            Ok(Vec::new())
+        })
+        .await?;
     }
     Ok(())
 }
@@ -104,16 +155,7 @@ async fn drop_in(
         dependents.add(session, &context, (&table, derived), &gone);
     }
     dependents.add(session, &context, (&table, column), &gone);
-    let (names, lines): (Vec<String>, Vec<String>) = dependents.described.into_iter().unzip();
-    if !names.is_empty() {
-        if !cascade {
-            let message = format!("cannot drop {what} because other objects depend on it");
-            return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                .with_detail(lines.join("\n"))
-                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
-        }
-        session.notices.push(cascades_to(&names));
-    }
+    dependents.report(session, &what, cascade)?;
     let changes = [drop_foreign_keys(&context, &dependents.keys)?, dependents.changes].concat();
     if !changes.is_empty() {
         propose_now(session, &changes).await?;
@@ -172,6 +214,22 @@ impl Dependents {
                 self.changes.insert(0, Change::DropRule(rule.oid));
             }
         }
+    }
+
+    /// Refuses to drop what `what` describes if anything depends on it, or with CASCADE says so.
+    fn report(&self, session: &mut SessionState, what: &str, cascade: bool) -> Result<(), Report> {
+        let (names, lines): (Vec<String>, Vec<String>) = self.described.iter().cloned().unzip();
+        if names.is_empty() {
+            return Ok(());
+        }
+        if !cascade {
+            let message = format!("cannot drop {what} because other objects depend on it");
+            return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(lines.join("\n"))
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
+        }
+        session.notices.push(cascades_to(&names));
+        Ok(())
     }
 
     /// Notes that an object depends on another. Returns false if the object is known already.

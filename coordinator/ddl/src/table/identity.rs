@@ -7,9 +7,10 @@ use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
 use syntax::clause::sequence::SequenceOptions;
+use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::redefine;
@@ -18,6 +19,7 @@ use crate::definition::table_builder::TableBuilder;
 use crate::lookup::columns::column_index;
 use crate::lookup::new_names::refuse_taken_name;
 use crate::sequence::{self, OwnedSequence};
+use crate::table::drop_column::drop_defaults_using;
 
 /// ADD GENERATED … AS IDENTITY: the column's values are a sequence's from now on.
 pub(super) async fn add(
@@ -107,7 +109,8 @@ pub(super) async fn follow_type(
     attnum: i16,
     ty: SqlType,
 ) -> Result<(), Report> {
-    identity_kind(ty, false)?;
+    // A domain is no type for a sequence, whatever its base.
+    identity_kind(if ty.alias.is_some() { Scalar::Unknown.into() } else { ty }, false)?;
     let Some(sequence) = sequence_of(&session.state(), table, attnum) else { return Ok(()) };
     let ty = Some(Box::new(type_name::name_of(ty.scalar.into())?));
     let options = SequenceOptions { ty, ..SequenceOptions::default() };
@@ -128,7 +131,7 @@ pub(super) async fn drop_generated(
     if_exists: bool,
     identity: bool,
 ) -> Result<(), Report> {
-    let mut notice = None;
+    let (mut notice, mut dropped) = (None, None);
     redefine(session, table, |table, context| {
         let at = column_index(table, column)?;
         let is_it = table.columns[at].generated.is_some_and(|g| g.is_identity() == identity);
@@ -148,9 +151,12 @@ pub(super) async fn drop_generated(
         (table.columns[at].generated, table.columns[at].is_virtual) = (None, false);
         table.columns[at].default = None;
         let owned = sequence_of(&context.state, table.oid, table.columns[at].attnum);
+        dropped = owned.and_then(|oid| context.state.sequence(oid));
         Ok(owned.into_iter().map(Change::DropSequence).collect())
     })
     .await?;
     session.notices.extend(notice);
-    Ok(())
+    let Some(sequence) = dropped else { return Ok(()) };
+    let what = format!("sequence {}", quote_ident(&sequence.name));
+    drop_defaults_using(session, &sequence, &what, false).await
 }

@@ -94,30 +94,7 @@ pub(super) fn merge(
     notices: &mut Vec<Report>,
     settings: &SessionSettings,
 ) -> Result<TableDraft, Report> {
-    let mut columns: Vec<Column> = Vec::new();
-    let mut conflicting: Vec<String> = Vec::new();
-    for inherited in parents.iter().flat_map(|parent| parent.visible_columns()) {
-        match columns.iter_mut().find(|column| column.name == inherited.name) {
-            Some(column) => {
-                notices.push(notice(format!(
-                    "merging multiple inherited definitions of column \"{}\"",
-                    column.name
-                )));
-                refuse_other_type(column, inherited, "inherited column")?;
-                column.inheritance.parents += 1;
-                column.not_null |= inherited.not_null;
-                if column.default.is_none() {
-                    column.default.clone_from(&inherited.default);
-                } else if let Some((own, other)) =
-                    column.default.as_ref().zip(inherited.default.as_ref())
-                    && !is_same(&Expr::stored(own), &Expr::stored(other), &[], settings)
-                {
-                    conflicting.push(column.name.clone());
-                }
-            }
-            None => columns.push(taken_over(inherited, attnum(columns.len())?)),
-        }
-    }
+    let (mut columns, mut conflicting) = inherited_columns(parents, notices, settings)?;
     for (position, mut column) in own.columns.into_iter().enumerate() {
         let Some(at) = columns.iter().position(|inherited| inherited.name == column.name) else {
             column.attnum = attnum(columns.len())?;
@@ -152,6 +129,46 @@ pub(super) fn merge(
         is_same(one, other, &columns, settings)
     })?;
     Ok(TableDraft { columns, checks, ..own })
+}
+
+/// The columns of some parents, and the names of those whose defaults conflict.
+fn inherited_columns(
+    parents: &[Arc<Table>],
+    notices: &mut Vec<Report>,
+    settings: &SessionSettings,
+) -> Result<(Vec<Column>, Vec<String>), Report> {
+    let mut columns: Vec<Column> = Vec::new();
+    let mut conflicting: Vec<String> = Vec::new();
+    for inherited in parents.iter().flat_map(|parent| parent.visible_columns()) {
+        match columns.iter_mut().find(|column| column.name == inherited.name) {
+            Some(column) => {
+                notices.push(notice(format!(
+                    "merging multiple inherited definitions of column \"{}\"",
+                    column.name
+                )));
+                refuse_other_type(column, inherited, "inherited column")?;
+                if (column.generated == Some(Generated::Stored))
+                    != (inherited.generated == Some(Generated::Stored))
+                {
+                    let message =
+                        format!("inherited column \"{}\" has a generation conflict", column.name);
+                    return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
+                }
+                column.inheritance.parents += 1;
+                column.not_null |= inherited.not_null;
+                let default = taken_over(inherited, column.attnum).default;
+                if column.default.is_none() {
+                    column.default = default;
+                } else if let Some((own, other)) = column.default.as_ref().zip(default.as_ref())
+                    && !is_same(&Expr::stored(own), &Expr::stored(other), &[], settings)
+                {
+                    conflicting.push(column.name.clone());
+                }
+            }
+            None => columns.push(taken_over(inherited, attnum(columns.len())?)),
+        }
+    }
+    Ok((columns, conflicting))
 }
 
 /// A column of a table that inherits it.

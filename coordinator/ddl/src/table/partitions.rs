@@ -402,22 +402,9 @@ pub(super) async fn detach(
     })
     .await?;
     for (whole, child) in context.state.referencing_rows_of(&parent) {
-        for key in
-            child.foreign_keys.iter().filter(|key| key.referenced == whole && key.is_validated)
+        for key in child.foreign_keys.iter().filter(|it| it.referenced == whole && !it.not_enforced)
         {
-            let is_violation = |report: &Report| report.sqlstate == SqlState::FOREIGN_KEY_VIOLATION;
-            let message = format!(
-                "removing partition \"{}\" violates foreign key constraint \"{}\"",
-                table.name, key.name
-            );
-            let checked = alter_foreign_key::validate_rows(session, child.oid, key).await;
-            checked.map_err(|report| {
-                if is_violation(&report) {
-                    report.with(|report| report.message = message)
-                } else {
-                    report
-                }
-            })?;
+            Box::pin(alter_foreign_key::refuse_references(session, (child, key), &table)).await?;
         }
     }
     partition_triggers::spread(session, table.oid).await
