@@ -14,6 +14,7 @@ use futures::TryStreamExt;
 use logical::LogicalQuery;
 use query::access::paths::{Route, RouteKind};
 use query::describe::route_text;
+use syntax::parse::ParsedStatement;
 use syntax::statement::Statement;
 
 use crate::execute;
@@ -47,16 +48,17 @@ pub(crate) async fn execute(
 ) -> Result<StatementResult, Report> {
     if let BoundStatement::Utility(tree) = statement
         && let Statement::Execute(named) = tree.as_ref()
+        && let Statement::Explain { options, .. } = prepared.statement.tree.as_ref()
     {
+        // The prepared statement is bound under EXPLAIN, so that it runs with its privileges,
+        // triggers and constraints. What has no text is not taken for a cached statement.
         let (executed, values) = prepared_with_values(session, named)?;
-        return Box::pin(execute(
-            session,
-            &executed,
-            (analyze, format),
-            &executed.bound.statement,
-            &values,
-        ))
-        .await;
+        let statement = Arc::clone(&executed.statement.tree);
+        let explain = Statement::Explain { options: options.clone(), statement };
+        let declared = executed.bound.parameters.iter().copied().map(Some).collect();
+        let explain =
+            session.prepare(&ParsedStatement::empty().with_statement(explain), declared)?;
+        return execute::execute_inside_with(session, &explain, values).await;
     }
     if let BoundStatement::Rules(_) = statement {
         return Err(Report::unsupported("EXPLAIN of a statement that rules apply to"));
