@@ -106,14 +106,14 @@ impl<'a> UniqueKey<'a> {
         Ok(entry.map(|entry| KeySlot { row: key.clone(), entry }))
     }
 
-    /// Locks a slot; returns the key of the row that already has it.
+    /// Locks a slot against other writers; returns the key of the row that already has it.
     pub async fn lock_slot(
         &self,
         transaction: &mut Transaction,
         slot: KeySlot,
         wait: LockWait,
     ) -> Result<Option<Bytes>, Report> {
-        let (target, mode, keys) = (self.target, LockMode::ForUpdate, vec![slot.entry]);
+        let (target, mode, keys) = (self.target, LockMode::ForNoKeyUpdate, vec![slot.entry]);
         let found = match &self.by {
             EnforcedBy::TableKey => {
                 return Ok(lock_rows(transaction, target, keys, mode, wait)

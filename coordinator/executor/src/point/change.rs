@@ -388,7 +388,7 @@ impl PointChange {
         let new = assigned(assignments, session, prepared, &visible, parameters)
             .and_then(|mut new| target.generate(&mut new).map(|()| new));
         let Ok(new) = new else { return Ok(None) };
-        let keeps = target.assigned_keys(0..new.len()).all(|at| new[at] == visible[at]);
+        let keeps = target.assigned_keys(0..new.len()).all(|at| new[at].is_identical(&visible[at]));
         Ok(keeps.then_some(found.version))
     }
 

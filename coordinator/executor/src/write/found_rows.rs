@@ -82,7 +82,7 @@ impl<'a> AssignedKeys<'a> {
     ) -> Result<LockMode, Report> {
         for &at in &self.columns[self.targets.position(table)?] {
             let cell = |first: usize| part.cell(row, first + at, self.visible[at]);
-            if cell(ROW_IDENTITY)? != cell(new_at)? {
+            if !cell(ROW_IDENTITY)?.is_identical(&cell(new_at)?) {
                 return Ok(LockMode::ForUpdate);
             }
         }

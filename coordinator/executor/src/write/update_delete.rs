@@ -249,7 +249,7 @@ pub(crate) async fn add_new_row(
         })
     })
     .await?;
-    let differs = |at: usize| old.stored[target.visible[at]] != new[at];
+    let differs = |at: usize| !old.stored[target.visible[at]].is_identical(&new[at]);
     if old.mode != LockMode::ForUpdate && target.assigned_keys(0..new.len()).any(differs) {
         unsent.note_rekeyed(target.table.oid, old.key.clone());
     }

@@ -41,6 +41,7 @@ step generated_by_plan { UPDATE item SET n = 2; }
 step keep_keys { UPDATE page SET views = 1; UPDATE item SET views = 1, n = 1 WHERE id = 1; }
 step keep_by_merge { MERGE INTO tag USING (VALUES (1), (2)) v (i) ON id = i WHEN MATCHED AND i = 2 THEN DELETE WHEN MATCHED THEN UPDATE SET views = 1; }
 step keep_by_upsert { INSERT INTO tag VALUES (1, 0) ON CONFLICT (id) DO UPDATE SET views = 2; INSERT INTO tag VALUES (1, 0) ON CONFLICT DO NOTHING; }
+step keep_by_index { INSERT INTO page (id) VALUES (1) ON CONFLICT (id) DO UPDATE SET views = 2; INSERT INTO page (id, slug) VALUES (3, 'old1') ON CONFLICT (slug) DO UPDATE SET views = 3; }
 step keep_one { UPDATE tag SET id = id * id; }
 
 permutation reference by_trigger commit
@@ -50,4 +51,4 @@ permutation reference by_with commit
 permutation reference by_action commit
 permutation reference generated_by_key commit
 permutation reference generated_by_plan commit
-permutation reference keep_keys keep_by_upsert keep_one keep_by_merge commit
+permutation reference keep_keys keep_by_upsert keep_by_index keep_one keep_by_merge commit
