@@ -45,7 +45,9 @@ use crate::cost::{self, Estimate};
 use crate::expression::{Expression, Kind};
 use crate::listed::ListedColumn;
 use crate::normalize::normalize;
-use crate::steps::{Apply, Branch, Limit, Pipeline, Read, RowPlan, Stage, Step, StoredColumns};
+use crate::steps::{
+    Apply, Branch, Limit, Pipeline, Read, RowPlan, Stage, Step, StoredColumns, has_call,
+};
 use crate::symbols::Symbols;
 
 /// The rows of something of which nothing is known but that they are few.
@@ -226,6 +228,10 @@ impl Planner<'_> {
 
             line.is_single &= body.is_single;
             return line.available.extend(gives);
+        }
+        // A body may gather the rows of all its seeds before it gives any.
+        if self.symbols.is_paced && !line.is_single && has_call(&body.stages) {
+            self.push(line, Step::OneByOne);
         }
         line.estimate.add_for_each_row(body.estimate);
         let (rows, is_single) =

@@ -423,6 +423,18 @@ pub(crate) fn may_probe(stages: &[Stage]) -> bool {
     })
 }
 
+/// Whether a pipeline calls a function that is awaited.
+pub(crate) fn has_call(stages: &[Stage]) -> bool {
+    stages.iter().any(|stage| match &stage.step {
+        Step::Call(_) => true,
+        Step::Apply(apply) => has_call(&apply.body),
+        Step::Subquery(subquery) => has_call(&subquery.query.body),
+        Step::Limit(limit) => has_call(&limit.body),
+        Step::Append(append) => append.branches.iter().any(|branch| has_call(&branch.body)),
+        _ => false,
+    })
+}
+
 /// Whether a pipeline reads a vector index, other than under a limit of its own.
 pub(crate) fn may_miss(stages: &[Stage]) -> bool {
     stages.iter().any(|stage| match &stage.step {

@@ -23,6 +23,7 @@ use super::ATTEMPTS_MAX;
 use super::children::{self, Child, RemovedParent};
 use crate::execute::attempt::begin_watch;
 use crate::locks::lock_rows::lock_rows;
+use crate::routine_calls::with_calls;
 use crate::session::{SessionState, definer};
 use crate::triggers::{self, Event, Round};
 use crate::write::found_rows::HeldRow;
@@ -58,7 +59,8 @@ pub(super) async fn carry_out(
     let outer = std::mem::take(&mut session.statement.assigned);
     let runs_code =
         |member: &Member| member.target.calls_routines || !member.target.table.triggers.is_empty();
-    let runs_code = targets.members().iter().any(runs_code);
+    let runs_code =
+        *action == ReferentialAction::SetDefault || targets.members().iter().any(runs_code);
     let as_owner =
         runs_code.then(|| definer::act_as_owner(session, declaring.table.oid)).transpose()?;
     let changed = async {
@@ -159,7 +161,8 @@ async fn change_children(
             let held = HeldRow { key: row_key, stored: &old, mode, action: "updated" };
             if let Some(assigned) = assigned {
                 let before = target.visible_of(&old);
-                let new = assigned.applied(key, parent, before.clone())?;
+                let new =
+                    with_calls(session, |_| assigned.applied(key, parent, before.clone())).await?;
                 if are_identical(&new, &before) {
                     unchanged.insert(parent.canonical.clone());
                     continue;
