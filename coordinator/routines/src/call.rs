@@ -176,7 +176,7 @@ async fn run_entered(
     }
     let answer = match &ready.aggregation {
         Some(aggregation) => Box::pin(aggregation.run(session, arguments.pop())).await?,
-        None => run_body(session, &ready, arguments, is_outermost).await?,
+        None => run_body(session, &ready, arguments, invocation.result, is_outermost).await?,
     };
     match &settings {
         Some(settings) => ready.checked(answer, settings),
@@ -184,16 +184,18 @@ async fn run_entered(
     }
 }
 
+/// The calls that share a [`Ready`] may each list other columns for a `result` of type record.
 async fn run_body(
     session: &mut SessionState,
     ready: &Ready,
     arguments: Vec<Datum>,
+    result: SqlType,
     is_outermost: bool,
 ) -> Result<Datum, Report> {
     let given = given(ready, arguments)?;
     let mut interpreter =
         Interpreter::new(session, Arc::clone(&ready.instance), given, is_outermost);
-    interpreter.result = ready.invocation.result;
+    interpreter.result = result;
     interpreter.outputs = outputs(&ready.routine);
     match &ready.statements {
         Some(statements) => Box::pin(interpreter.sql_function(&ready.routine, statements)).await,
