@@ -6,6 +6,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use catalog::objects::routines::{Routine, RoutineArgument, RoutineKind, RoutineType};
+use common::composites::version_of;
 use common::datum::Datum;
 use common::error::{ErrorKind, Report};
 use common::ids::{CatalogVersion, Oid};
@@ -281,14 +282,10 @@ fn ready(
     Ok(ready)
 }
 
-/// Whether equal types are of the same domains, and the rows among them have the same columns:
-/// those without a name need not.
+/// Whether equal types are of the same domains, and the rows in them, at any depth, have the same
+/// columns: those without a name need not.
 fn are_alike(these: &[SqlType], those: &[SqlType]) -> bool {
-    let columns = |ty: &SqlType| ty.element().row_definition().map(|row| &row.attributes);
-    these
-        .iter()
-        .zip(those)
-        .all(|(this, that)| this.alias == that.alias && columns(this) == columns(that))
+    these.iter().zip(those).all(|(this, that)| version_of(*this) == version_of(*that))
 }
 
 fn prepare(

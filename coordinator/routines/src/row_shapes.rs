@@ -3,6 +3,7 @@
 //! Such a variable follows its type. Its values stay with their columns, which are identified by
 //! their positions among all attributes, dropped ones included.
 
+use binder::expr::type_name::sql_type;
 use common::composites::{RowDefinition, RowType, relation_of_row_type};
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
@@ -47,11 +48,13 @@ fn newer(row: RowType, session: &SessionState) -> Option<RowType> {
     if row.definition().is_anonymous() {
         return None;
     }
-    let view = session.view();
-    let Scalar::Row(now) = view.state().user_types().value_type(row.definition().oid)?.scalar
-    else {
-        return None;
+    // A table or a type that was dropped may have a successor of its name.
+    let successor = || {
+        let name = syntax::parse::parse_type(&row.definition().display_name).ok()?;
+        sql_type(&name, &session.expression_settings()).ok()
     };
+    let now = session.view().state().user_types().value_type(row.definition().oid);
+    let Scalar::Row(now) = now.or_else(successor)?.scalar else { return None };
     (now.fingerprint() != row.fingerprint()).then_some(now)
 }
 
@@ -63,9 +66,17 @@ fn current_type(ty: SqlType, session: &SessionState) -> SqlType {
 fn renew(slot: &mut Slot, session: &SessionState) {
     match slot {
         // The rows in an array have all attributes, and so fit both definitions.
-        Slot::Value(ty, _) => *ty = current_type(*ty, session),
+        Slot::Value(ty, value) => {
+            let now = current_type(*ty, session);
+            if now == *ty || value.is_null() {
+                *ty = now;
+            }
+        }
         Slot::Row(Some(old), values) => {
             let Some(new) = newer(*old, session) else { return };
+            if values.is_some() && new.definition().oid != old.definition().oid {
+                return;
+            }
             *slot = match values.take() {
                 Some(values) => carried_over(old.definition(), values, new),
                 None => Slot::Row(Some(new), None),

@@ -22,18 +22,22 @@ struct Saved {
 #[derive(Clone, Debug)]
 struct Caller {
     settings: Settings,
-    /// The settings that the function brings along.
-    names: Vec<String>,
+    /// The settings that the function brings along, with their values before.
+    before: Vec<(String, Option<String>)>,
     restores_roles: bool,
 }
 
 impl Caller {
     fn restore(&self, settings: &mut Settings) {
-        for name in &self.names {
+        for (name, before) in &self.before {
+            // After a lasting change the setting is the caller's, and SET LOCAL stays too.
+            if self.settings.show(name).ok() != *before {
+                continue;
+            }
             // The value was valid before. Only a custom setting may have had none.
-            let _ = match self.settings.show(name) {
-                Ok(value) => settings.set(name, &value),
-                Err(_) => settings.reset(name),
+            let _ = match before {
+                Some(value) => settings.set(name, value),
+                None => settings.reset(name),
             };
         }
         if self.restores_roles {
@@ -80,7 +84,12 @@ impl SettingsScope {
         if self.levels.iter().any(Option::is_none) {
             self.keep_before(&self.saved(settings));
         }
-        self.callers.push(Caller { settings: settings.clone(), names, restores_roles });
+        let with_value = |name: String| {
+            let value = settings.show(&name).ok();
+            (name, value)
+        };
+        let before = names.into_iter().map(with_value).collect();
+        self.callers.push(Caller { settings: settings.clone(), before, restores_roles });
     }
 
     /// The function that was entered last returns.
