@@ -2,7 +2,7 @@
 //! for none.
 //!
 //! A value in text form is converted as a whole. Of a binary form only the texts in it are,
-//! wherever arrays, rows and ranges hold them, and the lengths before them are corrected. A binary
+//! wherever the value holds them, and the lengths before them are corrected. A binary
 //! form that is malformed is passed on as it is, for [`types::value::binary`] to refuse.
 
 use std::sync::Arc;
@@ -93,7 +93,7 @@ impl Conversion<'_> {
                 self.each(rest, ty.element())
             }
             Scalar::Array(_) => self.value(rest, Some(ty.element())),
-            // The version byte before a jsonb or a jsonpath is ASCII.
+            // The version byte before a jsonb, a jsonpath or a path of labels is ASCII.
             Scalar::Text
             | Scalar::Varchar
             | Scalar::Bpchar
@@ -105,7 +105,16 @@ impl Conversion<'_> {
             | Scalar::Json
             | Scalar::Jsonb
             | Scalar::Jsonpath
+            | Scalar::Ltree
+            | Scalar::Lquery
+            | Scalar::Ltxtquery
             | Scalar::Xml => self.value(rest, None),
+            Scalar::Hstore => {
+                self.copy(&mut rest, WORD);
+                self.each(rest, Scalar::Text.into())
+            }
+            Scalar::Tsvector => self.document(rest),
+            Scalar::Tsquery => self.search_query(rest),
             Scalar::Range(kind) => {
                 self.copy(&mut rest, 1);
                 self.each(rest, kind.element())
@@ -142,6 +151,46 @@ impl Conversion<'_> {
             self.with_length(&mut rest, Some(ty.unwrap_or_else(|| Scalar::Bytea.into())))?;
         }
         self.out.extend_from_slice(rest);
+        Ok(())
+    }
+
+    /// A count, then each lexeme with a count of its positions, and those.
+    fn document(&mut self, mut rest: &[u8]) -> Result<(), ValueError> {
+        self.copy(&mut rest, WORD);
+        while !rest.is_empty() {
+            self.terminated(&mut rest)?;
+            let positions = rest.first_chunk().map_or(0, |count| u16::from_be_bytes(*count));
+            self.copy(&mut rest, 2 + 2 * usize::from(positions));
+        }
+        Ok(())
+    }
+
+    /// A count, then operands and operators.
+    fn search_query(&mut self, mut rest: &[u8]) -> Result<(), ValueError> {
+        self.copy(&mut rest, WORD);
+        while !rest.is_empty() {
+            match rest {
+                // An operand has its weights and a flag before its text.
+                [1, ..] => {
+                    self.copy(&mut rest, 3);
+                    self.terminated(&mut rest)?;
+                }
+                // FOLLOWED BY has a distance.
+                [2, 4, ..] => self.copy(&mut rest, 4),
+                _ => self.copy(&mut rest, 2),
+            }
+        }
+        Ok(())
+    }
+
+    /// A text that ends with a zero byte.
+    fn terminated(&mut self, rest: &mut &[u8]) -> Result<(), ValueError> {
+        let all = *rest;
+        let (text, after) =
+            all.split_at(all.iter().position(|byte| *byte == 0).unwrap_or(all.len()));
+        self.value(text, None)?;
+        *rest = after;
+        self.copy(rest, 1);
         Ok(())
     }
 

@@ -9,10 +9,11 @@ use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::{CatalogLookup, SessionSettings};
+use functions::domains::Guard;
 use functions::evaluation::call_order::RowCalls;
 use functions::routines::has_call;
 use query::row_expression::RowExpression;
-use schema::target_table::TargetTable;
+use schema::target_table::{TargetTable, check_domain, guard};
 use schema::target_tree::Member;
 use syntax::ast;
 use syntax::statement::copy::{Copy, CopyRows};
@@ -29,6 +30,7 @@ use crate::copy::target::CopyTable;
 use crate::execute::end_statement;
 use crate::redaction::redact;
 use crate::routine_calls::expression::Expression;
+use crate::routine_calls::with_calls;
 use crate::session::SessionState;
 use crate::transaction_control::end_implicit;
 use crate::transcoder::Transcoder;
@@ -66,8 +68,8 @@ pub struct CopyIn {
 /// What takes the rows.
 enum Writer {
     Table(Box<RowWriter>),
-    /// The trigger of a view, with how many it has taken.
-    View(Arc<View>, u64),
+    /// The trigger of a view, with the domains of its columns, and how many rows it has taken.
+    View(Arc<View>, Vec<Option<Guard>>, u64),
 }
 
 impl Writer {
@@ -76,7 +78,13 @@ impl Writer {
             Self::Table(writer) => {
                 writer.add(session, &RowChecks::default(), visible).await.map(|_| ())
             }
-            Self::View(view, count) => {
+            Self::View(view, domains, count) => {
+                let check = |_: &FormatSettings| {
+                    domains.iter().zip(&visible).try_for_each(|(domain, value)| {
+                        domain.as_ref().map_or(Ok(()), |domain| check_domain(domain, value))
+                    })
+                };
+                Box::pin(with_calls(session, check)).await?;
                 let taken =
                     Box::pin(instead_of(session, view, Event::Insert, None, Some(visible))).await?;
                 *count += u64::from(taken.is_some());
@@ -88,7 +96,7 @@ impl Writer {
     async fn finish(self, session: &mut SessionState) -> Result<u64, Report> {
         match self {
             Self::Table(writer) => writer.finish(session).await,
-            Self::View(_, count) => Ok(count),
+            Self::View(.., count) => Ok(count),
         }
     }
 }
@@ -157,8 +165,9 @@ pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> 
     session.statement.row_events.clear();
     session.statement.found_keys.clear();
     let (target, mut writer, written, has_consequences) = writer(session, &table, &settings)?;
-    // A condition reads the defaults, and a trigger may ask for `currval`.
+    // A condition reads the defaults, and a trigger or a function may ask for `currval`.
     let may_wait = condition.is_none()
+        && matches!(&writer, Writer::Table(writer) if !writer.runs_code)
         && target.as_ref().is_some_and(|target| target.table.triggers.is_empty());
     let (sources, batch) = sources(&table, &settings, &lookup, may_wait)?;
     let has_calls = calls_routines(&sources);
@@ -198,7 +207,9 @@ fn writer(
     let view = session.view();
     if let Some(view) = view.state().view(table.relation.oid) {
         let written = of_view(session, &view, Event::Insert);
-        return Ok((None, Writer::View(view, 0), written, true));
+        let domains = view.columns.iter().map(|(_, ty)| guard(*ty, ty.alias_oid(), settings));
+        let domains = domains.collect::<Result<_, _>>()?;
+        return Ok((None, Writer::View(view, domains, 0), written, true));
     }
     let targets = view.target_tree(table.relation.oid, settings)?;
     let target = Arc::clone(targets.root());

@@ -16,7 +16,6 @@ use types::copy::CopyOptions;
 use crate::copy::files;
 use crate::copy::options::{CopyShape, copy_options};
 use crate::copy::target::CopyTable;
-use crate::execute::execute_inside;
 use crate::prepared::Prepared;
 use crate::read::by_rows::Wanted;
 use crate::read::select;
@@ -85,14 +84,16 @@ async fn rows_of(
     prepared: &Arc<Prepared>,
 ) -> Result<ResultStream, Report> {
     let bound = &prepared.bound;
+    let is_plain =
+        bound.locking.is_empty() && !bound.calls_routines && prepared.incremental_views.is_empty();
     let result = match &bound.statement {
-        BoundStatement::Query { query } if bound.locking.is_empty() && !bound.calls_routines => {
+        BoundStatement::Query { query } if is_plain => {
             select::execute(session, prepared, query, &[], Wanted::Batches).await?
         }
         _ => {
             // Writing the data may fail, so what the query changes commits after that.
             session.open_block(true);
-            execute_inside(session, prepared).await?
+            Arc::clone(&session.hosts.statements).execute(session, prepared, Vec::new()).await?
         }
     };
     let StatementResult::Rows { columns, rows, .. } = result else {
