@@ -7,6 +7,8 @@
 //! when a statement names them. WHERE CURRENT OF finds a cursor's row by its key, which it follows
 //! through the transaction's own changes ([`MovedRows`]).
 
+pub mod paced;
+pub mod pinned;
 pub(crate) mod scroll;
 mod spool;
 pub mod statements;

@@ -332,6 +332,12 @@ pub(crate) async fn execute_bound(
     {
         return Ok(result);
     }
+    if let Some(count) = session.statement.pace.first_rows
+        && let Some(result) =
+            Box::pin(cursors::paced::first_rows(session, prepared, parameters, count)).await?
+    {
+        return Ok(result);
+    }
     if let (BoundStatement::Query { query, .. }, false) =
         (&prepared.bound.statement, session.wants_batches)
     {

@@ -100,6 +100,11 @@ impl RowReader {
         Ok(())
     }
 
+    /// Adds rows at the end.
+    pub fn append(&mut self, rows: Option<ResultStream>) {
+        self.rest = Some(crate::cursors::paced::followed(self.rest.take(), rows));
+    }
+
     /// The next row.
     pub async fn next(&mut self) -> Result<Option<Vec<Datum>>, Report> {
         loop {

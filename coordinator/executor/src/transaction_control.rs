@@ -270,7 +270,7 @@ async fn end_block(session: &mut SessionState, commit: bool) -> Result<bool, Rep
     let commit = commit && !session.transaction.is_failed();
     let began = session.transaction.began_micros();
     let result = if commit {
-        match session.cursors.hold().await {
+        match crate::cursors::statements::hold(session).await {
             Ok(()) => session.commit().await,
             Err(error) => {
                 session.rollback().await;

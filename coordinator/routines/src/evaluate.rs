@@ -147,6 +147,7 @@ impl Interpreter<'_> {
             _ => None,
         };
         let parameters = self.parameters(&bound.uses)?;
+        self.session.pace(&bound.prepared, self.pace);
         let result = self.session.execute_in_routine(&bound.prepared, parameters).await;
         let outcome = outcome_of(result.map_err(in_sql)?)?;
         let Some(targets) = outputs else { return Ok(outcome) };
@@ -248,6 +249,7 @@ impl Interpreter<'_> {
                 let message = format!("there is no parameter ${}", values.len() + 1);
                 return Err(in_sql(Report::new(SqlState::UNDEFINED_PARAMETER, message)));
             }
+            self.session.pace(&prepared, self.pace.filter(|_| statements.len() == 1));
             let result = self.session.execute_in_routine(&prepared, values.clone()).await;
             last = Some(outcome_of(result.map_err(in_sql)?)?);
         }

@@ -253,7 +253,8 @@ impl Interpreter<'_> {
 fn is_string_literal(statement: &Statement) -> bool {
     let Statement::Query(query) = statement else { return false };
     let Body::Select(select) = &query.body else { return false };
-    matches!(&*select.outputs, [only] if matches!(only.value.kind, Kind::Literal(Literal::String(_))))
+    let [only] = select.outputs.as_slice() else { return false };
+    matches!(only.value.kind, Kind::Literal(Literal::String(_)))
 }
 
 /// An error of an expression's query. Its position refers to the reported text, which ends with the

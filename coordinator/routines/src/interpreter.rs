@@ -39,6 +39,8 @@ pub(crate) struct Interpreter<'s> {
     pub(super) rows_generation: u64,
     /// The rows of the loops that are running, the innermost last.
     pub(super) loops: Vec<LoopRows>,
+    /// While a loop's query starts: how many of its rows are wanted at first.
+    pub(super) pace: Option<u64>,
     /// Statements and iterations so far.
     pub(super) steps: u64,
     /// What was added to arrays in place since the size of one was checked.
@@ -50,7 +52,7 @@ pub(crate) struct Interpreter<'s> {
     /// ROW_COUNT.
     pub(super) row_count: u64,
     /// Whether COMMIT and ROLLBACK are allowed.
-    is_outermost: bool,
+    pub(super) is_outermost: bool,
     /// The number of enclosing blocks with exception handlers.
     pub(super) subtransactions: usize,
     /// Whether the error being propagated already has its context.
@@ -83,6 +85,7 @@ impl<'s> Interpreter<'s> {
             expressions: CurrentExpressions::new(instance.program.fragments),
             rows_generation: 0,
             loops: Vec::new(),
+            pace: None,
             steps: 0,
             unmeasured_bytes: 0,
             instance,

@@ -7,11 +7,17 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use compiler::bound::OutputColumn;
+use executor::cursors::paced::PacedRows;
 use executor::result::RowReader;
 use plpgsql::tree::{Fragment, Loop, Over, Query, Statement, Target, Targets, VariableId};
 
 use crate::interpreter::{Flow, Interpreter};
 use crate::slots::Slot;
+
+/// How many rows of a query with volatile functions a loop computes before its first iteration, and
+/// then at a time. As in PostgreSQL, a program that may commit computes single rows.
+const FIRST_ROWS: u64 = 10;
+const FURTHER_ROWS: u64 = 50;
 
 /// What a loop does after its body has ended.
 pub(super) enum After {
@@ -32,7 +38,8 @@ pub(super) fn after(flow: Flow, label: Option<&String>) -> After {
 
 /// Where a loop takes its rows from.
 pub(crate) enum LoopRows {
-    Query(Arc<[OutputColumn]>, RowReader),
+    /// The rows that are computed, and those that follow them.
+    Query(Arc<[OutputColumn]>, RowReader, Option<Box<PacedRows>>),
     Cursor(VariableId),
 }
 
@@ -107,9 +114,12 @@ impl Interpreter<'_> {
         label: Option<&String>,
         body: &[Statement],
     ) -> Result<Flow, Report> {
-        let outcome = self.query(query).await?;
+        self.pace = Some(if self.is_outermost { 1 } else { FIRST_ROWS });
+        let outcome = self.query(query).await;
+        self.pace = None;
+        let (rest, outcome) = (self.session.paced_rest(), outcome?);
         let rows = outcome.rows.ok_or_else(|| Report::internal("a loop's query gave no rows"))?;
-        self.loops.push(LoopRows::Query(Arc::clone(&outcome.columns), rows));
+        self.loops.push(LoopRows::Query(Arc::clone(&outcome.columns), rows, rest));
         let ended = self.each_row(into, label, body).await;
         self.loops.pop();
         let (found, flow) = ended?;
@@ -151,7 +161,17 @@ impl Interpreter<'_> {
         let mut found = false;
         loop {
             let (columns, row) = match self.loops.last_mut() {
-                Some(LoopRows::Query(columns, rows)) => (Arc::clone(columns), rows.next().await?),
+                Some(LoopRows::Query(columns, rows, rest)) => {
+                    let mut row = rows.next().await?;
+                    if let (None, Some(rest)) = (&row, rest) {
+                        let further = if self.is_outermost { 1 } else { FURTHER_ROWS };
+                        let total = rest.computed() + further;
+                        self.expressions.outdate();
+                        rows.append(rest.up_to(self.session, total).await?);
+                        row = rows.next().await?;
+                    }
+                    (Arc::clone(columns), row)
+                }
                 Some(&mut LoopRows::Cursor(cursor)) => {
                     let (columns, mut rows) = self.rows_of_cursor(cursor, "NEXT").await?;
                     (columns, rows.next().await?)
@@ -174,9 +194,12 @@ impl Interpreter<'_> {
         for at in 0..self.loops.len() {
             if let LoopRows::Cursor(cursor) = self.loops[at] {
                 let (columns, rows) = self.rows_of_cursor(cursor, "ALL").await?;
-                self.loops[at] = LoopRows::Query(columns, rows);
+                self.loops[at] = LoopRows::Query(columns, rows, None);
             }
-            if let LoopRows::Query(_, rows) = &mut self.loops[at] {
+            if let LoopRows::Query(_, rows, rest) = &mut self.loops[at] {
+                if let Some(mut rest) = rest.take() {
+                    rows.append(rest.up_to(self.session, u64::MAX).await?);
+                }
                 rows.hold().await?;
             }
         }

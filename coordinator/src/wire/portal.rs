@@ -9,7 +9,10 @@ use compiler::bound::{BoundStatement, OutputColumn};
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use executor::cursors::paced::PacedRows;
+use executor::cursors::pinned::PinnedSnapshot;
 use executor::cursors::{Cursor, CursorParts, Scroll, ScrollRows, duplicate, statements};
+use executor::footprint::Footprint;
 use executor::prepared::Prepared;
 use executor::result::stream::ResultStream;
 use executor::result::{Rows, RowsTag, StatementResult};
@@ -17,6 +20,7 @@ use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::CommandComplete;
 use syntax::statement::Statement;
+use syntax::statement::cursor::Movement;
 use syntax::statement::transaction::TransactionStatement;
 use types::text::encodings::Charset;
 
@@ -77,13 +81,18 @@ pub(super) struct Portal {
     pub(super) formats: Formats,
     guard: Option<Guard>,
     state: State,
+    /// What its query reads, if a statement has written before it started.
+    pinned: Option<PinnedSnapshot>,
+    /// The rows after those of its state.
+    rest: Option<Box<PacedRows>>,
     /// How many savepoints its block had when it was bound, not counting released ones.
     pub(super) level: usize,
 }
 
 impl Portal {
     pub(super) fn new(prepared: Arc<Prepared>, parameters: Vec<Datum>, formats: Formats) -> Self {
-        Self { prepared, formats, guard: None, state: State::Ready(parameters), level: 0 }
+        let state = State::Ready(parameters);
+        Self { prepared, formats, guard: None, state, pinned: None, rest: None, level: 0 }
     }
 
     /// The same under the limits that its statement was bound under.
@@ -99,6 +108,15 @@ impl Portal {
     /// The values of its parameters, until it is started.
     pub(super) fn parameters(&self) -> Option<&[Datum]> {
         if let State::Ready(parameters) = &self.state { Some(parameters) } else { None }
+    }
+
+    /// Whether it is a query that has neither started nor got a snapshot.
+    fn lacks_snapshot(&self) -> bool {
+        matches!(self.state, State::Ready(_))
+            && self.pinned.is_none()
+            && self.prepared.footprint() != Footprint::NoRows
+            && !writes(&self.prepared)
+            && matches!(self.prepared.bound.statement, BoundStatement::Query { .. })
     }
 
     /// Whether all of its result has been given out.
@@ -259,14 +277,43 @@ impl Client {
             portal.guard.take().unwrap_or_else(|| self.guard()).writing(writes(&portal.prepared));
         let (began, now) = (self.session.transaction.began_micros(), self.session.asked_at());
         self.session.connected.activity.lock().begin(portal.prepared.shared_text(), began, now);
+        let pinned = portal.pinned.take();
+        if pinned.is_some() || self.portals.len() > 0 {
+            Box::pin(self.keep_snapshots(&portal.prepared, pinned.as_ref(), &guard)).await?;
+        }
+        self.session.pace(&portal.prepared, (max_rows > 0).then_some(max_rows));
         let result = guard
             .run(&mut self.connection, pin!(self.session.execute(&portal.prepared, parameters)))
-            .await?;
+            .await;
+        portal.rest = self.session.paced_rest();
+        let result = result?;
         if let Statement::Transaction(statement) = &*portal.prepared.statement.tree {
             self.portals.follow(statement, self.session.transaction.savepoints());
         }
         portal.guard = Some(guard);
         portal.state = State::Started(Box::new(result));
+        Ok(())
+    }
+
+    /// Before a statement starts: hides its writes from the queries that were bound earlier, and
+    /// gives it its own snapshot, if it is such a query.
+    async fn keep_snapshots(
+        &mut self,
+        statement: &Prepared,
+        own: Option<&PinnedSnapshot>,
+        guard: &Guard,
+    ) -> Result<(), Failure> {
+        let may_write = statement.footprint() == Footprint::Other
+            && !matches!(*statement.statement.tree, Statement::Transaction(_) | Statement::Empty);
+        for other in self.portals.unnamed.iter_mut().chain(self.portals.named.values_mut()) {
+            if may_write && other.lacks_snapshot() {
+                let taking = Box::pin(PinnedSnapshot::take(&mut self.session, &other.prepared));
+                other.pinned = Some(guard.run(&mut self.connection, taking).await?);
+            }
+        }
+        if let Some(own) = own {
+            guard.run(&mut self.connection, Box::pin(own.apply(&mut self.session))).await?;
+        }
         Ok(())
     }
 
@@ -286,16 +333,23 @@ impl Client {
         if let Some(denied) = &prepared.denied {
             return Err(Report::clone(denied).into());
         }
+        let mut rest = portal.rest;
         let (rows, passed) = match portal.state {
             State::Ready(parameters) => {
                 let guard = Guard::new(&self.session, writes(&prepared));
+                if let Some(pinned) = &portal.pinned {
+                    let applying = Box::pin(pinned.apply(&mut self.session));
+                    guard.run(&mut self.connection, applying).await?;
+                }
                 let work = statements::rows_of(
                     &mut self.session,
                     &prepared,
                     &prepared.bound.statement,
                     &parameters,
                 );
-                (guard.run(&mut self.connection, Box::pin(work)).await?, 0)
+                let (rows, paced) = guard.run(&mut self.connection, Box::pin(work)).await?;
+                rest = paced;
+                (rows, 0)
             }
             State::Started(result) => match *result {
                 StatementResult::Rows { rows: Rows::Batches(rows), .. } => (rows, 0),
@@ -325,7 +379,7 @@ impl Client {
             formats: portal.formats.codes().to_vec(),
             is_holdable: false,
             created_micros: self.session.coordinator.clock.unix_micros(),
-            rows: ScrollRows::new(rows, Scroll::WhileKept, passed),
+            rows: ScrollRows::new(rows, Scroll::WhileKept, passed).with_rest(rest),
         };
         Ok(self.session.cursors.open(parts, portal.level)?)
     }
@@ -337,8 +391,11 @@ impl Client {
         max_rows: u64,
     ) -> Result<(), Failure> {
         self.session.refuse_if_failed()?;
-        cursor.check()?;
         let limit = if max_rows == 0 { u64::MAX } else { max_rows };
+        let guard = Guard::new(&self.session, false);
+        let movement = Movement::Forward(i64::try_from(limit).unwrap_or(i64::MAX));
+        let computing = Box::pin(statements::compute(&mut self.session, cursor, movement));
+        guard.run(&mut self.connection, computing).await?;
         let rows = Rows::Batches(statements::rows_on(
             Arc::clone(cursor),
             statements::Walk::forward(limit),
@@ -349,7 +406,6 @@ impl Client {
             &Formats::of_cursor(cursor),
             &self.session,
         );
-        let guard = Guard::new(&self.session, false);
         let (sent, _) = rows.send(&mut self.connection, &guard, limit).await?;
         self.put_notices();
         self.connection.put(&if sent == limit {
@@ -405,6 +461,11 @@ impl Client {
             None => Guard::new(&self.session, false),
         };
         let limit = if max_rows == 0 { u64::MAX } else { max_rows };
+        if let Some(rest) = &mut portal.rest {
+            let total = cursor.sent().saturating_add(limit);
+            let computing = Box::pin(rest.up_to(&mut self.session, total));
+            cursor.append(guard.run(&mut self.connection, computing).await?);
+        }
         let (sent, more) = cursor.send(&mut self.connection, &guard, limit).await?;
         if more {
             (portal.state, self.rows) = (State::Rows { cursor, tag }, sent);

@@ -88,6 +88,18 @@ impl RowCursor {
         ))
     }
 
+    /// How many rows of batches were sent.
+    pub(super) fn sent(&self) -> u64 {
+        self.sent
+    }
+
+    /// Adds rows after the batches.
+    pub(super) fn append(&mut self, rows: Option<ResultStream>) {
+        if let Source::Batches { stream, .. } = &mut self.source {
+            *stream = Some(executor::cursors::paced::followed(stream.take(), rows));
+        }
+    }
+
     /// Sends at most `limit` rows; answers how many, and whether there may be more.
     pub(super) async fn send(
         &mut self,

@@ -108,6 +108,24 @@ fn latin1() -> Vec<Turn> {
             b"\xe9",
         ),
         extended(b"SELECT $1::bytea AS a", 1, b"\xe9"),
+        query("CREATE EXTENSION hstore; CREATE EXTENSION ltree"),
+        // PostgreSQL sends a binary hstore with the lengths of its unconverted texts.
+        extended(
+            b"SELECT $1::hstore::text AS a",
+            1,
+            b"\0\0\0\x02\0\0\0\x01\xe9\xff\xff\xff\xff\0\0\0\x02\xc3\xa9\0\0\0\x01\xfc",
+        ),
+        extended(
+            b"SELECT $1::tsvector AS a, $1::text",
+            1,
+            b"\0\0\0\x02\xe4\0\0\x02\0\xe9\xc0\xff\xe9t\xe9\0\0\0",
+        ),
+        extended(
+            b"SELECT $1::tsquery AS a, $1::text",
+            1,
+            b"\0\0\0\x04\x02\x04\0\xe9\x02\x01\x01\x08\x01\xe9\0\x01\0\0\xfc\0",
+        ),
+        extended(b"SELECT $1::ltree AS a, $1::text", 1, b"\x01a.b"),
         extended(b"SELECT $1::text[] AS a, octet_length($1[3])", 1, array),
         extended(
             b"SELECT $1::pair AS a, octet_length(($1).a)",
@@ -161,6 +179,36 @@ fn copy_with_trigger() -> Vec<Turn> {
         ),
         copy_in("COPY numbered (a) FROM STDIN", &[b"a\nb\n", b"c\n"]),
         query("SELECT n FROM numbered ORDER BY a"),
+    ]
+}
+
+/// COPY fills and checks rows as INSERT does.
+fn copy_like_insert() -> Vec<Turn> {
+    vec![
+        query(
+            "CREATE TABLE p (id serial, k int, no bigint) PARTITION BY LIST (k); \
+             CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1); \
+             CREATE FUNCTION own_id() RETURNS trigger LANGUAGE plpgsql AS \
+             'BEGIN new.no := currval(''p_id_seq''); RETURN new; END'; \
+             CREATE TRIGGER own_id BEFORE INSERT ON p1 FOR EACH ROW EXECUTE FUNCTION own_id()",
+        ),
+        copy_in("COPY p (k) FROM STDIN", &[b"1\n1\n1\n"]),
+        query("SELECT no FROM p ORDER BY id"),
+        query(
+            "CREATE FUNCTION is_odd(int) RETURNS bool LANGUAGE plpgsql AS \
+             'BEGIN RETURN $1 % 2 = 1; END'; \
+             CREATE DOMAIN positive AS int CHECK (VALUE > 0); \
+             CREATE DOMAIN odd AS int DEFAULT 7 CHECK (is_odd(VALUE)); \
+             CREATE TABLE base (a int, b int); \
+             CREATE VIEW typed AS SELECT a::positive AS a, b::odd AS b FROM base; \
+             CREATE FUNCTION put() RETURNS trigger LANGUAGE plpgsql AS \
+             'BEGIN INSERT INTO base VALUES (new.a, new.b); RETURN new; END'; \
+             CREATE TRIGGER put INSTEAD OF INSERT ON typed FOR EACH ROW EXECUTE FUNCTION put()",
+        ),
+        copy_in("COPY typed FROM STDIN", &[b"-1\t1\n"]),
+        copy_in("COPY typed FROM STDIN", &[b"1\t2\n"]),
+        copy_in("COPY typed (a) FROM STDIN", &[b"1\n"]),
+        query("SELECT * FROM base"),
     ]
 }
 
@@ -269,6 +317,7 @@ fn conversations_are_as_with_postgresql() {
         ("LATIN1", unsendable_results()),
         ("WIN1252", copy()),
         ("UTF8", copy_with_trigger()),
+        ("UTF8", copy_like_insert()),
         ("UTF8", multi_byte()),
         ("UTF8", single_byte()),
         ("UTF8", invalid_text()),
@@ -276,6 +325,8 @@ fn conversations_are_as_with_postgresql() {
         ("UTF8", reported_settings()),
         ("UTF8", portals::transactions()),
         ("UTF8", portals::savepoints()),
+        ("UTF8", portals::snapshots()),
+        ("UTF8", portals::row_limits()),
         ("UTF8", vec![query("SET exit_on_error = on"), query("SELECT 1 FROM missing")]),
     ];
     let mut differences = Vec::new();

@@ -10,6 +10,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use futures::StreamExt;
 
+use super::paced::{PacedRows, followed};
 use super::spool::KeptBatches;
 use crate::result::stream::ResultStream;
 
@@ -28,6 +29,8 @@ pub enum Scroll {
 pub struct ScrollRows {
     scroll: Scroll,
     source: Option<ResultStream>,
+    /// The rows after those of the source. They must be appended before the cursor moves to them.
+    pub(super) paced: Option<Box<PacedRows>>,
     kept: KeptBatches,
     /// The row where the cursor stands.
     at: u64,
@@ -37,7 +40,18 @@ impl ScrollRows {
     /// The rows of a stream, the first of which has the number after `passed`: the others have gone
     /// out already.
     pub fn new(source: ResultStream, scroll: Scroll, passed: u64) -> Self {
-        Self { scroll, source: Some(source), kept: KeptBatches::new(passed), at: passed }
+        let kept = KeptBatches::new(passed);
+        Self { scroll, source: Some(source), paced: None, kept, at: passed }
+    }
+
+    /// The same with rows that are computed when they are asked for.
+    #[must_use]
+    pub fn with_rest(self, paced: Option<Box<PacedRows>>) -> Self {
+        Self { paced, ..self }
+    }
+
+    pub(super) fn append(&mut self, rows: Option<ResultStream>) {
+        self.source = Some(followed(self.source.take(), rows));
     }
 
     /// Whether they go back.

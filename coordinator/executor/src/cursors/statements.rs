@@ -1,14 +1,17 @@
 //! DECLARE, FETCH, MOVE and CLOSE.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use arrow::record_batch::RecordBatch;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use compiler::bound::{BoundCursor, BoundDeclare, BoundStatement, OutputColumn};
+use futures::StreamExt;
 use syntax::statement::cursor::Movement;
 
+use crate::cursors::paced::{PacedRows, followed};
 use crate::cursors::{self, Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows, missing};
 use crate::execute::execute_by_plan;
 use crate::prepared::{Prepared, result_columns};
@@ -88,12 +91,12 @@ async fn declare(
     if declare.hold {
         session.settings.roles().refuse_restricted("create a cursor WITH HOLD")?;
     }
-    let rows = match rows_of(session, prepared, &declare.statement, parameters).await {
+    let (rows, rest) = match rows_of(session, prepared, &declare.statement, parameters).await {
         // A cheap plan computes its first rows at once. A data exception belongs to FETCH.
         Err(error)
             if error.sqlstate.as_str().starts_with("22") && !prepared.bound.calls_routines =>
         {
-            Box::pin(futures::stream::iter([Err(error)]))
+            (futures::stream::iter([Err(error)]).boxed(), None)
         }
         rows => rows?,
     };
@@ -104,7 +107,7 @@ async fn declare(
         Some(false) => Scroll::Never,
         None => Scroll::WhileKept,
     };
-    let mut rows = ScrollRows::new(rows, scroll, 0);
+    let mut rows = ScrollRows::new(rows, scroll, 0).with_rest(rest);
     let in_block = session.transaction.is_begun();
     if !in_block {
         rows.read_all().await?;
@@ -174,33 +177,74 @@ async fn next_batch((mut rows, columns): Unread) -> Result<Option<(RecordBatch, 
     Ok(Some((batch_of(&columns, &read)?, (rows, columns))))
 }
 
-/// The rows of a query, by its plan.
+/// The rows of a query, by its plan: a stream, and those that follow it.
 pub async fn rows_of(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     statement: &BoundStatement,
     parameters: &[Datum],
-) -> Result<ResultStream, Report> {
+) -> Result<(ResultStream, Option<Box<PacedRows>>), Report> {
     let query = Arc::new(prepared.with_statement(statement.clone()));
+    if let Some(paced) = Box::pin(PacedRows::start(session, &query, parameters)).await? {
+        return Ok((followed(None, None), Some(paced)));
+    }
     match execute_by_plan(session, &query, &query.bound.statement, parameters).await? {
-        StatementResult::Rows { rows: Rows::Batches(rows), .. } => Ok(rows),
+        StatementResult::Rows { rows: Rows::Batches(rows), .. } => Ok((rows, None)),
         // A lone call of a function that waits is evaluated without a plan.
         StatementResult::Rows { rows: Rows::Values(rows), .. } => {
-            Ok(Box::pin(futures::stream::iter([batch_of(&result_columns(statement), &rows)])))
+            Ok((futures::stream::iter([batch_of(&result_columns(statement), &rows)]).boxed(), None))
         }
         _ => Err(Report::internal("the query of a cursor gave no batches")),
     }
 }
 
+/// Computes the [paced](super::paced) rows that a movement reaches.
+pub async fn compute(
+    session: &mut SessionState,
+    cursor: &Cursor,
+    movement: Movement,
+) -> Result<(), Report> {
+    cursor.check()?;
+    let mut rows = cursor.rows.lock().await;
+    let Some(mut paced) = rows.paced.take() else { return Ok(()) };
+    let total = match movement {
+        Movement::Forward(on @ 1..)
+        | Movement::Relative(on @ 1..)
+        | Movement::Backward(on @ ..0) => rows.at().saturating_add(on.unsigned_abs()),
+        Movement::Absolute(row) => u64::try_from(row).unwrap_or(u64::MAX),
+        Movement::Forward(_) | Movement::Relative(_) | Movement::Backward(_) => 0,
+    };
+    drop(rows);
+    // The cursor cannot be used by its own functions, nor after one has failed or been cancelled.
+    cursor.fail();
+    let more = paced.up_to(session, total).await?;
+    cursor.failed.store(false, Ordering::Relaxed);
+    let mut rows = cursor.rows.lock().await;
+    rows.append(more);
+    rows.paced = Some(paced);
+    Ok(())
+}
+
+/// Before the block commits: computes and reads all rows of the cursors that outlive it.
+pub(crate) async fn hold(session: &mut SessionState) -> Result<(), Report> {
+    for cursor in session.cursors.all() {
+        if cursor.is_holdable && cursor.check().is_ok() {
+            Box::pin(compute(session, &cursor, Movement::Absolute(-1))).await?;
+            cursor.rows.lock().await.paced = None;
+        }
+    }
+    session.cursors.hold().await
+}
+
 async fn fetch(
-    session: &SessionState,
+    session: &mut SessionState,
     name: &str,
     movement: Movement,
     is_move: bool,
 ) -> Result<StatementResult, Report> {
     let cursor = session.cursors.get(name).ok_or_else(|| missing(name))?;
     let columns = Arc::clone(&cursor.columns);
-    cursor.check()?;
+    compute(session, &cursor, movement).await?;
     let mut walk = start(&cursor, movement, is_move).await.inspect_err(|_| cursor.fail())?;
     if !is_move {
         let rows = Rows::Batches(rows_on(cursor, walk));

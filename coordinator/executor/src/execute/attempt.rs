@@ -130,7 +130,7 @@ fn has_several_plans(session: &SessionState, prepared: &Prepared) -> bool {
 }
 
 /// A step of a statement with rules gets that statement's snapshot, and sees the earlier steps.
-async fn take_snapshot(
+pub(crate) async fn take_snapshot(
     session: &mut SessionState,
     prepared: &Prepared,
 ) -> Result<Arc<HeldSnapshot>, Report> {

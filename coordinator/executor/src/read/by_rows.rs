@@ -35,7 +35,8 @@ use crate::session::SessionState;
 /// Plans of one statement that are kept.
 const PLANS_MAX: usize = 64;
 
-type Entry = (SchemaRef, Arc<Plans>);
+/// A plan's schema, whether it may be paced, and its variants.
+type Entry = ((SchemaRef, bool), Arc<Plans>);
 
 /// The row plans of a statement's bound plans, made at first use.
 ///
@@ -113,12 +114,14 @@ impl<'a> ByRows<'a> {
                 feeds_writes: wanted == Wanted::Written,
             };
             (
-                Arc::clone(bound.schema()),
+                (Arc::clone(bound.schema()), wanted == Wanted::Written),
                 Arc::new(Plans::new(bound, &session.expression_settings(), options)),
             )
         };
-        let (cache, is_it) =
-            (&prepared.row_plans, |(schema, _): &&Entry| Arc::ptr_eq(schema, bound.schema()));
+        let cache = &prepared.row_plans;
+        let is_it = |((schema, is_written), _): &&Entry| {
+            Arc::ptr_eq(schema, bound.schema()) && *is_written == (wanted == Wanted::Written)
+        };
         let known = cache.first.get().filter(is_it).map(|(_, plans)| Cow::Borrowed(plans));
         let known = known.or_else(|| {
             cache.others.lock().iter().find(is_it).map(|(_, plans)| Cow::Owned(Arc::clone(plans)))

@@ -18,7 +18,7 @@ pub(crate) struct FunctionSnapshot {
     /// If the caller holds none, the function's first query takes it.
     pub held: OnceLock<Arc<HeldSnapshot>>,
     /// Whether it precedes the unsent writes, which therefore need not be sent for it.
-    precedes_unsent: bool,
+    pub precedes_unsent: bool,
 }
 
 impl FunctionSnapshot {

@@ -2,11 +2,11 @@
 //! DEFINER) or with their own settings (SET), and statements that the server runs on behalf of a
 //! role.
 //!
-//! What `set_config` has set is taken over at both ends of a context, so it takes effect on the side
-//! where it was called. A function leaves its context with its [`super::call_frame::CallFrame`]. A
-//! cancelled statement of the server does not get as far as [`leave`], so the session restores what
-//! remains before it runs its next statement. Running code holds a [`Depth`], by which the session
-//! knows that there is nothing to restore yet.
+//! What `set_config` has set is taken over at both ends of a context, so it takes effect on the
+//! side where it was called. A function leaves its context with its frame ([`super::call_frame`]).
+//! A cancelled statement of the server does not get as far as [`leave`], so the session restores
+//! what remains before it runs its next statement. Running code holds a [`Depth`], by which the
+//! session knows that there is nothing to restore yet.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;

@@ -28,6 +28,8 @@ pub struct StatementState {
     pub(crate) stamp: Option<u32>,
     /// The running attempt at it.
     pub(crate) attempt: crate::execute::attempt::Attempt,
+    /// Set if its reader may stop early.
+    pub(crate) pace: crate::cursors::paced::Pace,
     /// What its plans need to call its locking queries.
     pub(crate) locking: Option<Box<crate::locks::called_locking::CalledLocking>>,
 }

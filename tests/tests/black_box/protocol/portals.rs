@@ -1,14 +1,19 @@
-//! Conversations in which a portal outlives, or must not outlive, a transaction or a savepoint.
+//! Conversations in which a portal stays open while other statements run.
 
 use tests::client::raw::{message, query};
 
 use super::Turn;
 
-/// Parse and Bind of a statement without parameters, and Sync.
-fn bind(portal: &str, statement: &str) -> Turn {
+/// Parse and Bind of a statement without parameters.
+fn unsynced(portal: &str, statement: &str) -> Turn {
     let parse = message(b'P', format!("\0{statement}\0\0\0").as_bytes());
     let bind = message(b'B', format!("{portal}\0\0\0\0\0\0\0\0").as_bytes());
-    [parse, bind, message(b'S', b"")].concat()
+    [parse, bind].concat()
+}
+
+/// The same, and Sync.
+fn bind(portal: &str, statement: &str) -> Turn {
+    [unsynced(portal, statement), message(b'S', b"")].concat()
 }
 
 /// Execute for so many rows (0: all), and Sync.
@@ -53,5 +58,53 @@ pub(super) fn savepoints() -> Vec<Turn> {
         execute("before", 0),
         execute("released", 0),
         query("COMMIT"),
+    ]
+}
+
+/// A query does not see what its transaction writes between Bind and Execute.
+pub(super) fn snapshots() -> Vec<Turn> {
+    vec![
+        query(
+            "BEGIN; CREATE TABLE bound (id int PRIMARY KEY, v int); \
+             INSERT INTO bound VALUES (1, 1)",
+        ),
+        bind("all", "SELECT sum(v) FROM bound"),
+        bind("by key", "SELECT v FROM bound WHERE id = 1"),
+        bind("fetched", "SELECT sum(v) FROM bound"),
+        query("INSERT INTO bound VALUES (2, 2)"),
+        query("UPDATE bound SET v = 10 WHERE id = 1"),
+        execute("by key", 0),
+        execute("all", 0),
+        query("FETCH ALL FROM fetched"),
+        query("SELECT sum(v) FROM bound"),
+        query("ROLLBACK"),
+    ]
+}
+
+/// A volatile function runs for the rows that Execute returns, and when it returns them.
+pub(super) fn row_limits() -> Vec<Turn> {
+    let (work, calls) =
+        ("SELECT work(g) FROM generate_series(1, 7) g", "SELECT count(*) FROM done");
+    vec![
+        query(
+            "CREATE TABLE done (id int); CREATE FUNCTION work(int) RETURNS int LANGUAGE sql \
+             AS 'INSERT INTO done VALUES ($1) RETURNING id'",
+        ),
+        query("BEGIN"),
+        bind("p", work),
+        execute("p", 2),
+        query(calls),
+        execute("p", 1),
+        query(calls),
+        query("FETCH 2 FROM p"),
+        query(calls),
+        execute("p", 1),
+        query(calls),
+        execute("p", 0),
+        query(calls),
+        query("COMMIT"),
+        // Outside of a block, Sync commits the calls that were made.
+        [unsynced("", work), execute("", 3)].concat(),
+        query(calls),
     ]
 }
