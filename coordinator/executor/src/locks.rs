@@ -6,10 +6,12 @@
 //!   that contains it.
 //! - `called_locking`: those that depend on an outer row, and run for each one instead.
 //! - `key_slots`: the locks under which deferrable keys are checked.
+//! - `key_share`: which changes of a row FOR KEY SHARE overlooks.
 //! - [`lock_table`]: LOCK TABLE, and the same locks for DDL.
 
 pub(crate) mod called_locking;
 pub(crate) mod for_update;
+mod key_share;
 pub(crate) mod key_slots;
 pub mod lock_rows;
 pub mod lock_table;

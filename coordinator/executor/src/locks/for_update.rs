@@ -17,8 +17,10 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Field};
+use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
+use common::ids::{Oid, Timestamp};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{BoundLocking, BoundRowLock, BoundStatement, ROW_IDENTITY, RowCount};
@@ -31,13 +33,14 @@ use logical::{GivenRows, LogicalQuery};
 use query::memory::batch_sizes::total_bytes;
 use query::memory::{Reservation, Spool};
 use query::row_expression::RowExpression;
-use rpc::worker_api::{LockMode, LockedRow, WaitLimit};
+use rpc::worker_api::{LockMode, LockWait, LockedRow, WaitLimit};
 use schema::isolation::concurrent_change;
 use schema::target_tree::TargetTree;
 use syntax::ast::{LockPolicy, RowLockStrength};
 
 use crate::execute::{self, Origin, attempt};
 use crate::locks::called_locking::CalledLocking;
+use crate::locks::key_share::has_kept_keys;
 use crate::locks::lock_rows::{lock_each_tree_row, lock_first_free};
 use crate::point::PointPlan;
 use crate::prepared::Prepared;
@@ -363,51 +366,33 @@ impl<'a> Locking<'a> {
         let rows =
             start..part.len().min(start + wanted + if may_look_ahead { LOOK_AHEAD } else { 0 });
         let (mut keep, mut passed) = (vec![true; rows.len()], wanted);
-        let (wait, keeps_snapshot) =
-            (session.lock_wait(), session.transaction.snapshot().is_some());
+        let keeps_snapshot = session.transaction.snapshot().is_some();
         let coordinator = Arc::clone(&session.coordinator);
-        let watch = session.statement.attempt.watch.upgrade();
         for (at, (lock, targets)) in self.locks.iter().enumerate() {
-            let (mut asked, mut seen) =
-                (Vec::with_capacity(rows.len()), Vec::with_capacity(rows.len()));
-            for row in rows.clone() {
-                if keep[row - start]
-                    && let Some((table, key, version)) =
-                        part.identity(row, self.width + ROW_IDENTITY * at)?
-                {
-                    let storage = targets.member(table)?.target.table.storage;
-                    if watch.as_ref().map_or(Ok(false), |watch| watch.has(storage, &key))? {
-                        keep[row - start] = false;
-                        continue;
-                    }
-                    asked.push((table, key));
-                    seen.push((row, version));
-                }
-            }
+            let Candidates { mut asked, seen } =
+                self.candidates(session, (part, start), at, &mut keep)?;
+            let how = (mode_of(lock.strength), wait_of(lock.policy, session.lock_wait()));
             let transaction = session.transaction.transaction(&coordinator).await?;
             let transaction = transaction
                 .ok_or_else(|| Report::internal("rows are locked outside of a transaction"))?;
-            let wait = match lock.policy {
-                LockPolicy::Wait => wait,
-                LockPolicy::SkipLocked => wait.with_limit(WaitLimit::Skip),
-                LockPolicy::NoWait => wait.with_limit(WaitLimit::No),
-            };
+            let mut updated = Vec::new();
             let mut take = |at: usize, locked: LockedRow| {
                 let (row, version) = seen[at];
-                keep[row - rows.start] =
-                    matches!(&locked, LockedRow::Found(found) if found.version == version);
-                if keeps_snapshot && !keep[row - rows.start] && locked != LockedRow::Skipped {
-                    return Err(concurrent_change(false));
+                match locked {
+                    LockedRow::Found(found) if found.version == version => return Ok(()),
+                    LockedRow::Found(found) if lock.strength == RowLockStrength::KeyShare => {
+                        updated.push((at, found));
+                        return Ok(());
+                    }
+                    LockedRow::Skipped => {}
+                    _ if keeps_snapshot => return Err(concurrent_change(false)),
+                    LockedRow::Found(_) => *has_changed = true,
+                    // A row that is gone may have moved, unless nobody waits for it.
+                    LockedRow::Missing => *has_changed |= lock.policy != LockPolicy::SkipLocked,
                 }
-                // A row that is gone may have moved, unless nobody waits for it.
-                *has_changed |= match locked {
-                    LockedRow::Found(found) => found.version != version,
-                    LockedRow::Missing => lock.policy != LockPolicy::SkipLocked,
-                    LockedRow::Skipped => false,
-                };
+                keep[row - start] = false;
                 Ok(())
             };
-            let how = (mode_of(lock.strength), wait);
             if may_look_ahead
                 && asked.len() == rows.len()
                 && let Some(answers) =
@@ -419,9 +404,64 @@ impl<'a> Locking<'a> {
                 asked.truncate(seen.partition_point(|(row, _)| *row < start + wanted));
                 lock_each_tree_row(transaction, targets, &asked, how, take).await?;
             }
+            for (at, found) in updated {
+                let ((table, key), (row, version)) = (&asked[at], seen[at]);
+                let target = &targets.member(*table)?.target;
+                if !Box::pin(has_kept_keys(session, target, (key, version), &found)).await? {
+                    if keeps_snapshot {
+                        return Err(concurrent_change(false));
+                    }
+                    (keep[row - start], *has_changed) = (false, true);
+                }
+            }
         }
         keep.truncate(passed);
         Ok(keep)
+    }
+
+    /// The rows that one of the locks is to take, of those from `start` on that still count. A row
+    /// that the statement itself has changed no longer does.
+    fn candidates(
+        &self,
+        session: &SessionState,
+        (part, start): (&Part, usize),
+        lock: usize,
+        keep: &mut [bool],
+    ) -> Result<Candidates, Report> {
+        let watch = session.statement.attempt.watch.upgrade();
+        let mut found = Candidates::default();
+        for (row, counts) in (start..).zip(keep) {
+            if *counts
+                && let Some((table, key, version)) =
+                    part.identity(row, self.width + ROW_IDENTITY * lock)?
+            {
+                let storage = self.locks[lock].1.member(table)?.target.table.storage;
+                if watch.as_ref().map_or(Ok(false), |watch| watch.has(storage, &key))? {
+                    *counts = false;
+                    continue;
+                }
+                found.asked.push((table, key));
+                found.seen.push((row, version));
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Rows that are to be locked.
+#[derive(Default)]
+struct Candidates {
+    /// Their tables and keys.
+    asked: Vec<(Oid, Bytes)>,
+    /// Their positions in the part, and the versions that the plan saw.
+    seen: Vec<(usize, Timestamp)>,
+}
+
+fn wait_of(policy: LockPolicy, wait: LockWait) -> LockWait {
+    match policy {
+        LockPolicy::Wait => wait,
+        LockPolicy::SkipLocked => wait.with_limit(WaitLimit::Skip),
+        LockPolicy::NoWait => wait.with_limit(WaitLimit::No),
     }
 }
 

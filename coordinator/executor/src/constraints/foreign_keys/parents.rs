@@ -118,7 +118,9 @@ async fn lock_in(
         Box::pin(lock_matching(session, key, (&lookup, &referenced), wanted)).await?
     };
     if let Some(snapshot) = session.transaction.snapshot().map(|snapshot| snapshot.at()) {
-        Box::pin(within_snapshot(session, &lookup, wanted, snapshot, &mut rows)).await?;
+        let is_partition = target.table.oid != key.definition.referenced;
+        Box::pin(within_snapshot(session, (&lookup, is_partition), wanted, snapshot, &mut rows))
+            .await?;
     }
     Ok(rows.iter().map(Option::is_some).collect())
 }
@@ -180,10 +182,11 @@ async fn lock_matching(
 }
 
 /// A transaction that keeps its snapshot sees what is referenced there: what came later is not
-/// there; what went later, or has other keys since, is a conflict.
+/// there; what went later, or has other keys since, is a conflict. As in PostgreSQL, a key to a
+/// declaratively partitioned table also finds, and locks, the rows that came later.
 async fn within_snapshot(
     session: &SessionState,
-    lookup: &Lookup<'_>,
+    (lookup, is_partition): (&Lookup<'_>, bool),
     wanted: &[ParentKey],
     snapshot: Timestamp,
     rows: &mut [Option<FoundRow>],
@@ -202,8 +205,8 @@ async fn within_snapshot(
             (Some(now), Some(seen)) if !lookup.target.has_same_keys(&now.row, &seen.row)? => {
                 return Err(concurrent_change(false));
             }
-            (Some(_), None) => rows[at] = None,
-            (Some(_), Some(_)) | (None, None) => {}
+            (Some(_), None) if !is_partition => rows[at] = None,
+            (Some(_), _) | (None, None) => {}
         }
     }
     Ok(())
