@@ -70,9 +70,9 @@ pub fn key_parts(table: &Table) -> Vec<KeyPart<'_>> {
 }
 
 impl KeyOfRows {
-    /// `None` for a table that is not declaratively partitioned, or rows that lack a column.
+    /// `None` for a table without a partition key, or rows that lack a column.
     fn new(table: &Arc<Table>, columns: &[String]) -> Option<Self> {
-        let key = table.partition_key.clone().filter(|key| key.is_declaratively_partitioned)?;
+        let key = table.partition_key.clone()?;
         let position = |attnum: &i16| {
             columns
                 .iter()
@@ -115,7 +115,8 @@ impl PartitionRouter {
     /// How the rows of a table, with visible columns of these names, are routed to partitions;
     /// `None` when it holds them itself.
     pub fn new(state: &CatalogState, table: &Arc<Table>, columns: &[String]) -> Option<Self> {
-        let key = KeyOfRows::new(table, columns)?;
+        let key =
+            table.is_declaratively_partitioned().then(|| KeyOfRows::new(table, columns))??;
         let partitions = state.children(table.oid).filter_map(|child| {
             let share = match Self::new(state, child, columns) {
                 Some(division) => Share::Subpartitioned(Box::new(division)),
@@ -221,26 +222,30 @@ struct Level {
 impl Membership {
     /// Of a table's visible rows; nothing for a table that is no partition.
     pub fn new(state: &CatalogState, table: &Table) -> Self {
-        let mut levels = Vec::new();
-        let columns: Vec<String> = if table.partition_bound.is_some() {
-            table.visible_columns().map(|c| c.name.clone()).collect()
-        } else {
-            Vec::new()
-        };
-        let (mut oid, mut bound, mut parents) =
-            (table.oid, table.partition_bound.clone(), table.parents.clone());
-        while let Some(own) = bound {
-            let Some(parent) = parents.first().and_then(|parent| state.table(*parent)) else {
-                break;
-            };
+        let parent = table.parents.first().and_then(|parent| state.table(*parent));
+        parent
+            .zip(table.partition_bound.clone())
+            .map_or_else(Self::default, |(parent, bound)| Self::under(state, table, parent, bound))
+    }
+
+    /// The same for a table that is about to become a partition of `parent`.
+    pub fn under(
+        state: &CatalogState,
+        table: &Table,
+        parent: Arc<Table>,
+        bound: PartitionBound,
+    ) -> Self {
+        let columns: Vec<String> = table.visible_columns().map(|c| c.name.clone()).collect();
+        let (mut levels, mut oid, mut next) = (Vec::new(), table.oid, Some((parent, bound)));
+        while let Some((parent, own)) = next {
             let Some(key) = KeyOfRows::new(&parent, &columns) else { break };
             let siblings = state
                 .children(parent.oid)
                 .filter(|other| other.oid != oid && own == PartitionBound::Default);
             let others = siblings.filter_map(|other| other.partition_bound.clone()).collect();
             levels.push(Level { key, bound: own, others });
-            (oid, bound, parents) =
-                (parent.oid, parent.partition_bound.clone(), parent.parents.clone());
+            let above = parent.parents.first().and_then(|above| state.table(*above));
+            (oid, next) = (parent.oid, above.zip(parent.partition_bound.clone()));
         }
         Self(levels)
     }

@@ -308,9 +308,7 @@ async fn has_row_outside(
         return Ok(false);
     }
     // No SQL condition can express it.
-    let attached =
-        Table { parents: vec![parent.oid], partition_bound: Some(bound.clone()), ..table.clone() };
-    let membership = Membership::new(&context.state, &attached);
+    let membership = Membership::under(&context.state, table, Arc::clone(parent), bound.clone());
     let types: Vec<SqlType> = table.visible_columns().map(|column| column.ty).collect();
     let snapshot = session.transaction.exchange_snapshot(None);
     let all = Select::of([Expr::star(None)]).reading(Source::table(ObjectName::of_oid(table.oid)));
