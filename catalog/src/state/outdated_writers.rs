@@ -36,6 +36,12 @@ fn outdated(old: &Contents, next: &Contents) -> BTreeSet<Oid> {
         if both.is_some_and(|(before, now)| is_redefined(before, now)) {
             tables.insert(*changed.key);
         }
+        // A partition is bound to the bounds and the referencing tables of all tables above it.
+        if both
+            .is_some_and(|(a, b)| a.parents != b.parents || a.partition_bound != b.partition_bound)
+        {
+            tables.extend(with_partitions(next, *changed.key));
+        }
         if both.is_none_or(|(a, b)| a.storage != b.storage || a.foreign_keys != b.foreign_keys) {
             let keys = changed.both().flat_map(|table| &table.foreign_keys);
             tables.extend(keys.flat_map(|key| with_partitions(next, key.referenced)));

@@ -5,6 +5,7 @@
 //! - The key of a composite value has each of its attributes. So a table is rewritten if a type in
 //!   its storage key, or in the key of one of its indexes, has gained or lost one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::objects::{Index, Table};
@@ -23,6 +24,8 @@ use crate::table::rewrite::{Rewrite, rewrite};
 /// The catalog before a statement.
 pub(crate) struct Consequences {
     state: Arc<CatalogState>,
+    /// The same without the transaction's changes.
+    committed: Arc<CatalogState>,
     /// How many changes the transaction had then.
     changes: usize,
 }
@@ -30,9 +33,11 @@ pub(crate) struct Consequences {
 impl Consequences {
     /// A statement begins.
     pub(crate) fn begin(session: &SessionState) -> Self {
+        let committed = session.coordinator.state();
         let state = session.state();
         session.sequences.forget_undone(&state);
-        Self { state, changes: session.schema_changes.as_ref().map_or(0, |own| own.len()) }
+        let changes = session.schema_changes.as_ref().map_or(0, |own| own.len());
+        Self { state, committed, changes }
     }
 
     /// The statement has made its changes.
@@ -48,7 +53,14 @@ impl Consequences {
         }
         // A table's columns are the attributes of its row type.
         if changes.iter().any(|it| matches!(it, Change::AlterType(_) | Change::AlterTable(_))) {
-            for table in with_outdated_keys(&self.state, &session.state()) {
+            let (committed, after) = (session.coordinator.state(), session.state());
+            let mut tables = changed_tables(&self.state, &after);
+            tables.retain(|table| has_outdated_keys(&self.state, &after, *table));
+            // Others may have stored more keys while the statement waited for a lock.
+            let mut theirs = changed_tables(&self.committed, &committed);
+            theirs.retain(|table| has_outdated_keys(&committed, &after, *table));
+            tables.append(&mut theirs);
+            for table in tables {
                 Box::pin(encode_again(session, table)).await?;
             }
         }
@@ -56,8 +68,14 @@ impl Consequences {
     }
 }
 
-/// The tables whose rows or index entries are stored under keys that their values no longer have.
-fn with_outdated_keys(before: &CatalogState, after: &CatalogState) -> Vec<Oid> {
+/// The objects that differ between two states, with each index replaced by its table.
+fn changed_tables(before: &CatalogState, after: &CatalogState) -> BTreeSet<Oid> {
+    let changed = changed_objects(before, after, None).into_iter();
+    changed.map(|it| after.index(it.oid).map_or(it.oid, |index| index.table)).collect()
+}
+
+/// Whether a table's rows or index entries are stored under keys that their values no longer have.
+fn has_outdated_keys(before: &CatalogState, after: &CatalogState, table: Oid) -> bool {
     let differ = |old: &[KeyColumn], new: &[KeyColumn]| {
         old.iter().zip(new).any(|(old, new)| !old.encodes_like(*new))
     };
@@ -70,15 +88,7 @@ fn with_outdated_keys(before: &CatalogState, after: &CatalogState) -> Vec<Oid> {
                     earlier.is_some_and(|it| differ(&encoded(old, &it), &encoded(new, index)))
                 }))
     };
-    let changed = changed_objects(before, after, None).into_iter();
-    let mut tables: Vec<Oid> =
-        changed.map(|it| after.index(it.oid).map_or(it.oid, |index| index.table)).collect();
-    tables.sort_unstable();
-    tables.dedup();
-    tables.retain(|oid| {
-        before.table(*oid).zip(after.table(*oid)).is_some_and(|(old, new)| is_outdated(&old, &new))
-    });
-    tables
+    before.table(table).zip(after.table(table)).is_some_and(|(old, new)| is_outdated(&old, &new))
 }
 
 /// The types that an index encodes: those of its key, and those of its columns, of which the key

@@ -185,7 +185,8 @@ pub(super) async fn validate(
         let state = session.state();
         for attnum in plan.changed() {
             for (child, key) in alter_foreign_key::keys_of_column(&state, &table, attnum) {
-                if key.is_validated && alteration.foreign_keys.insert((child.oid, key.oid)) {
+                // Another transaction may be validating a key that is still NOT VALID here.
+                if alteration.foreign_keys.insert((child.oid, key.oid)) {
                     alter_foreign_key::lock_against_writers(session, child.oid).await?;
                     alter_foreign_key::lock_against_writers(session, key.referenced).await?;
                 }

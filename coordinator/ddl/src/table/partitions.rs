@@ -390,6 +390,14 @@ pub(super) async fn detach(
         return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
             .with_detail("There's no pending concurrent detach."));
     }
+    // Writers and the checks of foreign keys lock only the partitions that hold rows.
+    let mut parents = vec![table.oid];
+    while let Some(oid) = parents.pop() {
+        let children: Vec<Oid> = session.state().children(oid).map(|child| child.oid).collect();
+        for child in children {
+            parents.push(locked(session, child).await?.oid);
+        }
+    }
     redefine(session, table.oid, |table, context| {
         inherits::leave(table, &parent)?;
         table.partition_bound = None;
