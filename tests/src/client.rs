@@ -259,6 +259,17 @@ impl Client {
         self.answers()
     }
 
+    /// Runs a COPY FROM STDIN with these rows.
+    pub fn copy_in(&mut self, sql: &str, rows: &str) -> Result<Answer, ClientError> {
+        let mut messages = BytesMut::new();
+        frontend::query(sql, &mut messages)?;
+        // A server that has refused the statement ignores the rows.
+        frontend::CopyData::new(rows.as_bytes())?.write(&mut messages);
+        frontend::copy_done(&mut messages);
+        self.stream.write_all(&messages)?;
+        Ok(self.answers()?.pop().unwrap_or_default())
+    }
+
     /// The one value of an answer of one row and one column.
     pub fn value(&mut self, sql: &str) -> Result<Option<String>, ClientError> {
         let mut answer = self.execute(sql)?;
@@ -334,7 +345,9 @@ impl Client {
                 Message::NotificationResponse(body) => {
                     self.notifications.push(Notification::read(&body)?)
                 }
-                Message::AuthenticationOk | Message::ParameterStatus(_) => {}
+                Message::AuthenticationOk
+                | Message::ParameterStatus(_)
+                | Message::CopyInResponse(_) => {}
                 _ => return Err(std::io::Error::other("a message that was not expected").into()),
             }
         }

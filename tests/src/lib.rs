@@ -8,6 +8,7 @@
 //! - [`client`]: a client of the simple protocol that gives everything that the server says.
 //! - [`differential`]: statements by the tens of thousands that PostgreSQL and Partita are to
 //!   answer alike.
+//! - [`crossings`]: random scenarios in which features and sessions meet.
 //! - [`acknowledged`]: writers that know what must be there after a crash.
 //! - [`pending`]: which tests Partita does not pass yet.
 //! - [`history`]: concurrent clients whose histories are searched for anomalies.
@@ -21,6 +22,7 @@
 
 pub mod acknowledged;
 pub mod client;
+pub mod crossings;
 pub mod differential;
 pub mod history;
 pub mod isolation;

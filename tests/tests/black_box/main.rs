@@ -7,6 +7,7 @@ mod authentication;
 mod column_scans;
 mod commit_kills;
 mod crash;
+mod crossings;
 mod differential;
 mod disk;
 mod history;

@@ -1,0 +1,312 @@
+//! The comparison of a history with PostgreSQL, which repeats its steps.
+//!
+//! The steps run in the order in which they ended. A step that waited may have kept the snapshot
+//! with which it began, or have run again with a new one. So PostgreSQL tries both positions for
+//! it, and one order with the same answers and final contents is enough. Where the server has
+//! refused a step for a documented reason, PostgreSQL gets an error in its place.
+//!
+//! Serializable transactions are also run one after another, in each order that is possible.
+
+use super::Failure;
+use super::catalog_checks::{CatalogChecks, Contents};
+use super::history::{Event, History, Isolation, Transaction, Wait, comparable_rows, shown};
+use super::script::Step;
+use super::servers::Server;
+use super::sessions::{Outcome, Progress, STEP_LIMIT, Sessions};
+use crate::client::Report;
+
+/// A history is compared up to this many waits, each of which doubles the orders.
+const WAITS_MAX: usize = 3;
+/// How many serial orders are tried.
+const ORDERS_MAX: usize = 30;
+/// The errors with which a server may answer a conflict between sessions.
+const CONFLICTS: [&str; 4] = ["40001", "40P01", "55P03", "57014"];
+/// The classes of errors that a row causes. The order of rows decides which of them comes first.
+const ROW_ERRORS: [&str; 6] = ["21", "22", "23", "27", "44", "P0"];
+
+/// The result of a comparison.
+#[derive(Debug)]
+pub(super) enum Verdict {
+    Equal,
+    /// No difference was found, but not all could be compared.
+    Open,
+    Different(Failure),
+}
+
+/// A history, and the PostgreSQL that repeats it.
+pub(super) struct Comparison<'a> {
+    pub(super) reference: &'a Server,
+    pub(super) checks: &'a CatalogChecks,
+    pub(super) history: &'a History,
+    pub(super) contents: &'a Contents,
+}
+
+impl Comparison<'_> {
+    /// Repeats the steps as they were interleaved.
+    pub(super) fn interleaved(&self) -> Verdict {
+        let (end, waits) = self.comparable_part();
+        let mut first = None;
+        for choice in 0..1_usize << waits.len() {
+            let chosen = waits.iter().enumerate().filter(|(bit, _)| (choice >> bit) & 1 == 1);
+            let early: Vec<usize> = chosen.map(|(_, at)| *at).collect();
+            match self.with_sessions(|sessions| self.repeat(sessions, end, &early)) {
+                Verdict::Different(failure) => first = first.or(Some(failure)),
+                verdict => return verdict,
+            }
+        }
+        first.map_or(Verdict::Open, Verdict::Different)
+    }
+
+    /// Looks for a serial order, if all transactions that overlap are serializable.
+    pub(super) fn serial(&self) -> Result<(), Failure> {
+        let events = &self.history.events;
+        let mut committed = self.history.committed();
+        committed.retain(|it| it.events.iter().any(|at| !events[*at].step.has("own")));
+        let overlaps = |one: &&Transaction| {
+            committed.iter().filter(|it| it.begun <= one.ended && one.begun <= it.ended).count() > 1
+        };
+        let is_serializable = |it: &Transaction| {
+            events[it.ended].isolation == Isolation::Serializable
+                && !it.events.iter().any(|at| events[*at].step.has("ddl"))
+        };
+        let concurrent: Vec<&Transaction> = committed.iter().filter(overlaps).collect();
+        let applies = self.history.allows("serial") && self.history.allows("comparison");
+        if !applies || concurrent.is_empty() || !concurrent.into_iter().all(is_serializable) {
+            return Ok(());
+        }
+        let mut orders = Vec::new();
+        serial_orders(&committed, &mut Vec::new(), &mut orders);
+        if orders.len() > ORDERS_MAX {
+            return Ok(());
+        }
+        let mut details = Vec::new();
+        for order in orders {
+            let order: Vec<&Transaction> = order.iter().map(|at| &committed[*at]).collect();
+            match self.with_sessions(|sessions| self.repeat_serially(sessions, &order)) {
+                Verdict::Different(failure) => details.push(failure.detail),
+                Verdict::Equal | Verdict::Open => return Ok(()),
+            }
+        }
+        Err(Failure::new("violated: serial order", details.join("\nIn another order:\n")))
+    }
+
+    /// The number of events whose order is known, and those among them that have waited.
+    fn comparable_part(&self) -> (usize, Vec<usize>) {
+        let events = &self.history.events;
+        let mut end = events.len();
+        let mut waits: Vec<usize> = Vec::new();
+        for (at, event) in events.iter().enumerate() {
+            // PostgreSQL's rewrites hide the rows from older snapshots.
+            if event.step.has("no:comparison")
+                || event.step.has("rewrites") && event.is_beside_snapshot
+            {
+                end = end.min(event.begun);
+            }
+            if event.begun == at || event.step.has("own") {
+                continue;
+            }
+            let releases = events[event.begun..at].iter().filter(|it| it.may_release_locks());
+            if event.wait != Wait::Blocked || releases.count() > 1 || waits.len() == WAITS_MAX {
+                end = end.min(event.begun);
+            }
+            if waits.last().is_some_and(|last| *last >= event.begun) {
+                end = end.min(event.begun);
+            }
+            waits.push(at);
+        }
+        for at in waits.iter().rev() {
+            if *at >= end {
+                end = end.min(events[*at].begun);
+            }
+        }
+        waits.retain(|at| *at < end && !self.is_refused(&events[*at]));
+        (end, waits)
+    }
+
+    fn with_sessions(&self, repeat: impl FnOnce(&mut Sessions) -> Verdict) -> Verdict {
+        let count = self.history.events.iter().map(|event| event.step.session + 1).max();
+        let mut sessions = Sessions::connect(self.reference, count.unwrap_or(1)).unwrap();
+        let verdict = repeat(&mut sessions);
+        sessions.clean_up().unwrap();
+        verdict
+    }
+
+    /// Repeats the events before `end`. Those in `early` begin where they began, and must wait.
+    fn repeat(&self, sessions: &mut Sessions, end: usize, early: &[usize]) -> Verdict {
+        let events = &self.history.events;
+        let mut other_error = None;
+        for (at, event) in events[..end].iter().enumerate() {
+            for waiter in early.iter().map(|it| &events[*it]).filter(|it| it.begun == at) {
+                sessions.begin(&waiter.step);
+                if !matches!(sessions.settle(waiter.step.session, STEP_LIMIT), Progress::Blocked) {
+                    return Verdict::Open;
+                }
+            }
+            let is_refused = self.is_refused(event);
+            if is_refused {
+                let sql = if event.step.sql == "COMMIT" { "ROLLBACK" } else { "SELECT 1 / 0" };
+                sessions.begin(&Step::new(event.step.session, sql));
+            } else if !early.contains(&at) {
+                sessions.begin(&event.step);
+            }
+            let Progress::Ended(expected) = sessions.settle(event.step.session, STEP_LIMIT) else {
+                return missing_wait(sessions, event);
+            };
+            if is_refused || event.step.has("own") {
+                continue;
+            }
+            match self.judge(at, &expected) {
+                Verdict::Equal => {}
+                // Both servers are in the same state still, and a graver difference may follow.
+                Verdict::Different(failure) if expected.is_err() && event.outcome.is_err() => {
+                    other_error = other_error.or(Some(failure));
+                }
+                verdict => return verdict,
+            }
+        }
+        match (if end < events.len() { Verdict::Open } else { self.ending(sessions) }, other_error)
+        {
+            (Verdict::Different(failure), _) | (_, Some(failure)) => Verdict::Different(failure),
+            (verdict, None) => verdict,
+        }
+    }
+
+    fn repeat_serially(&self, sessions: &mut Sessions, order: &[&Transaction]) -> Verdict {
+        for transaction in order {
+            let last = &self.history.events[transaction.ended].step;
+            let is_block = last.is_control();
+            if is_block {
+                _ = sessions.run(&Step::new(last.session, "BEGIN"));
+            }
+            for at in transaction.events.iter().chain(is_block.then_some(&transaction.ended)) {
+                let step = &self.history.events[*at].step;
+                let verdict = self.judge(*at, &sessions.run(step));
+                if !step.has("own") && !matches!(verdict, Verdict::Equal) {
+                    return verdict;
+                }
+            }
+        }
+        self.ending(sessions)
+    }
+
+    fn ending(&self, sessions: &mut Sessions) -> Verdict {
+        match self.checks.contents(&mut |sql| sessions.query(sql)) {
+            Ok(expected) => different_contents(&expected, self.contents)
+                .map_or(Verdict::Equal, Verdict::Different),
+            Err(failure) => Verdict::Different(failure),
+        }
+    }
+
+    /// Whether a step has failed in a way that says nothing about its meaning.
+    fn is_refused(&self, event: &Event) -> bool {
+        let code = event.code();
+        code == "0A000"
+            || code == "54000"
+            || !code.is_empty() && event.step.has("own")
+            || CONFLICTS.contains(&code) && self.history.has_several_sessions()
+    }
+
+    /// Compares the outcome of an event with PostgreSQL's.
+    fn judge(&self, at: usize, expected: &Outcome) -> Verdict {
+        let event = &self.history.events[at];
+        let is_row_error =
+            |report: &Report| ROW_ERRORS.iter().any(|it| report.code.starts_with(it));
+        let class = match (expected, &event.outcome) {
+            (Ok(one), Ok(other)) if one.tag != other.tag => "another count".to_owned(),
+            (Ok(one), Ok(other)) if comparable_rows(one) != comparable_rows(other) => {
+                "other rows".to_owned()
+            }
+            (Ok(_), Ok(_)) => return Verdict::Equal,
+            (Err(one), Err(other)) if one.code == other.code || one.code == "0A000" => {
+                return Verdict::Equal;
+            }
+            (Err(one), Err(other)) if is_row_error(one) && is_row_error(other) => {
+                return Verdict::Equal;
+            }
+            (Err(report), _) if self.is_own_limit(at, report) => return Verdict::Open,
+            (Err(report), Ok(_)) | (Ok(_), Err(report))
+                if event.step.has("ordered") && is_row_error(report) =>
+            {
+                return Verdict::Open;
+            }
+            (Err(one), Err(other)) => format!("{} instead of {}", other.code, one.code),
+            (Err(report), Ok(_)) => format!("succeeds instead of {}", gist(report)),
+            (Ok(_), Err(report)) => format!("fails with {}", gist(report)),
+        };
+        let detail = format!(
+            "{}\nexpected: {}\nfound:    {}",
+            event.step,
+            shown(expected),
+            shown(&event.outcome)
+        );
+        Verdict::Different(Failure::new(format!("{}: {class}", event.step.kind()), detail))
+    }
+
+    /// Whether PostgreSQL's error follows from its implementation, so that a step may succeed
+    /// elsewhere. A write conflict may also be reported later, as long as the step does not last.
+    fn is_own_limit(&self, at: usize, report: &Report) -> bool {
+        match report.code.as_str() {
+            "40001" if report.message.contains("due to concurrent") => {
+                !self.history.committed().iter().any(|it| it.events.contains(&at))
+            }
+            "0A000" | "40001" | "40P01" | "54000" | "55006" | "XX000" => true,
+            _ => false,
+        }
+    }
+}
+
+/// Judges a step for which only PostgreSQL waits. The servers lock tables differently, but a row
+/// that another transaction has locked or changed cannot be had in either.
+fn missing_wait(sessions: &mut Sessions, event: &Event) -> Verdict {
+    let has_rows = event.outcome.as_ref().is_ok_and(|answer| answer.count() > 0);
+    if event.step.has("locks")
+        && has_rows
+        && event.wait == Wait::No
+        && sessions.waits_for_row(event.step.session)
+    {
+        let class = format!("{}: does not wait for a locked row", event.step.kind());
+        return Verdict::Different(Failure::new(class, event.step.to_string()));
+    }
+    Verdict::Open
+}
+
+/// Collects the orders that begin with `start`, and in which no transaction comes before one that
+/// had ended when it began. It stops at one more than [`ORDERS_MAX`].
+fn serial_orders(all: &[Transaction], start: &mut Vec<usize>, orders: &mut Vec<Vec<usize>>) {
+    let rest: Vec<usize> = (0..all.len()).filter(|at| !start.contains(at)).collect();
+    if rest.is_empty() {
+        orders.push(start.clone());
+    }
+    for next in &rest {
+        if orders.len() <= ORDERS_MAX && rest.iter().all(|at| all[*at].ended >= all[*next].begun) {
+            start.push(*next);
+            serial_orders(all, start, orders);
+            start.pop();
+        }
+    }
+}
+
+/// The first part in which two databases differ.
+pub(super) fn different_contents(expected: &Contents, found: &Contents) -> Option<Failure> {
+    let label = expected.keys().chain(found.keys()).find(|label| {
+        expected.get(*label).map(comparable_rows) != found.get(*label).map(comparable_rows)
+    })?;
+    let only = |these: &Contents, others: &Contents| {
+        let Some(mut answer) = these.get(label).cloned() else { return "nothing".to_owned() };
+        answer.rows.retain(|row| !others.get(label).is_some_and(|it| it.rows.contains(row)));
+        shown(&Ok(answer))
+    };
+    let detail = format!(
+        "{label}, without the common rows\nexpected: {}\nfound:    {}",
+        only(expected, found),
+        only(found, expected)
+    );
+    Some(Failure::new(format!("other {} at the end", label.split(' ').next()?), detail))
+}
+
+/// An error's code and first words, without names and numbers.
+pub(super) fn gist(report: &Report) -> String {
+    let is_plain = |word: &&str| word.chars().all(|letter| letter.is_ascii_alphabetic());
+    let words = report.message.split(' ').filter(is_plain).filter(|word| word.len() > 1).take(6);
+    format!("{} {}", report.code, words.collect::<Vec<_>>().join(" "))
+}

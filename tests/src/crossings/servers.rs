@@ -1,0 +1,82 @@
+//! The servers on which scenarios run. One server takes many scenarios, each in an empty schema.
+
+use tempfile::TempDir;
+
+use crate::client::{Address, Client};
+use crate::nodes::Nodes;
+use crate::partita::Partita;
+use crate::postgres::Postgres;
+
+/// The schema has the user's name, so it comes first in the search path.
+pub(super) const EMPTY_SCHEMA: &str = "DROP SCHEMA postgres CASCADE; CREATE SCHEMA postgres";
+const PREPARATION: &str =
+    "CREATE EXTENSION citext; CREATE EXTENSION btree_gist; CREATE SCHEMA postgres";
+
+/// A kind of server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// PostgreSQL. A failure there is a false alarm.
+    Postgresql,
+    /// One process of Partita with three workers.
+    Process,
+    /// Three replicated nodes of Partita. Each session connects to another one.
+    Nodes,
+}
+
+impl Target {
+    /// Its name in the list of known failures.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Postgresql => "postgresql",
+            Self::Process => "process",
+            Self::Nodes => "nodes",
+        }
+    }
+}
+
+#[derive(Debug)]
+enum Processes {
+    Postgresql(Postgres),
+    Process(Partita),
+    Nodes(Nodes),
+}
+
+/// A running server. Dropping it ends it.
+#[derive(Debug)]
+pub(super) struct Server {
+    pub(super) target: Target,
+    processes: Processes,
+    _directory: TempDir,
+}
+
+impl Server {
+    pub(super) fn start(target: Target) -> Self {
+        let directory = tempfile::Builder::new().prefix("partita-crossings-").tempdir().unwrap();
+        let processes = match target {
+            Target::Postgresql => Processes::Postgresql(Postgres::start()),
+            Target::Process => Processes::Process(Partita::start(directory.path(), 3).unwrap()),
+            Target::Nodes => Processes::Nodes(Nodes::new(directory.path()).grown_to(3)),
+        };
+        let server = Self { target, processes, _directory: directory };
+        Client::connect(server.address(0)).unwrap().execute(PREPARATION).unwrap();
+        server
+    }
+
+    /// Where a session connects.
+    pub(super) fn address(&self, session: usize) -> &Address {
+        match &self.processes {
+            Processes::Postgresql(postgres) => postgres.address(),
+            Processes::Process(partita) => partita.address(),
+            Processes::Nodes(nodes) => nodes.address(session % 3),
+        }
+    }
+
+    /// The last lines of Partita's logs.
+    pub(super) fn log_end(&self) -> String {
+        match &self.processes {
+            Processes::Postgresql(_) => String::new(),
+            Processes::Process(partita) => partita.process.log_end(),
+            Processes::Nodes(nodes) => nodes.log_end(),
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! The connections of one scenario. A statement begins, and then ends or is seen to wait.
+
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
+
+use common::clock::{Clock, SystemClock};
+
+use super::Failure;
+use super::script::Step;
+use super::servers::{EMPTY_SCHEMA, Server, Target};
+use crate::client::{Address, Answer, Client, ClientError, Report};
+use crate::partita_clauses::without_partita_clauses;
+
+/// A statement that nothing blocks ends within this time.
+pub(super) const STEP_LIMIT: Duration = Duration::from_secs(20);
+/// The code of the report that stands for a lost connection.
+pub(super) const LOST: &str = "08003";
+/// The first and the longest pause before the server is asked whether a statement is blocked.
+const POLL_FIRST: Duration = Duration::from_millis(8);
+const POLL_MAX: Duration = Duration::from_millis(60);
+/// Separates a COPY statement from its rows, and those from each other.
+const COPY_ROW: &str = " <<< ";
+
+/// The answer to a statement, or its error.
+pub(super) type Outcome = Result<Answer, Box<Report>>;
+
+/// What has become of a statement so far.
+#[derive(Debug)]
+pub(super) enum Progress {
+    Ended(Outcome),
+    /// It waits for a lock of another session.
+    Blocked,
+    /// It has not ended, and the server names no reason.
+    Slow,
+}
+
+/// A connection, whose statements run on a thread of its own.
+struct Session {
+    send: Sender<String>,
+    receive: Receiver<(Outcome, char)>,
+    address: Address,
+    key: (i32, i32),
+    status: char,
+    is_running: bool,
+}
+
+impl Session {
+    fn connect(address: &Address, is_alone: bool) -> Result<Self, ClientError> {
+        let mut client = Client::connect(address)?;
+        if !is_alone {
+            client.execute("SET deadlock_timeout = '50ms'")?;
+        }
+        client.set_limit(STEP_LIMIT * 6);
+        let key = client.backend_key();
+        let (send, statements) = channel::<String>();
+        let (outcomes, receive) = channel();
+        std::thread::spawn(move || {
+            for sql in statements {
+                _ = outcomes.send((execute(&mut client, &sql), client.transaction_status()));
+            }
+        });
+        Ok(Self { send, receive, address: address.clone(), key, status: 'I', is_running: false })
+    }
+
+    fn may_hold_locks(&self) -> bool {
+        self.is_running || self.status != 'I'
+    }
+}
+
+/// All sessions of a scenario, and a connection that watches them.
+pub(super) struct Sessions {
+    pub(super) target: Target,
+    all: Vec<Session>,
+    watcher: Option<Client>,
+}
+
+impl Sessions {
+    pub(super) fn connect(server: &Server, count: usize) -> Result<Self, Failure> {
+        let refused = |error: ClientError| Failure::new("no connection", error.to_string());
+        let all = (0..count).map(|at| Session::connect(server.address(at), count == 1));
+        let watcher = (count > 1).then(|| Client::connect(server.address(0)));
+        Ok(Self {
+            target: server.target,
+            all: all.collect::<Result<_, _>>().map_err(refused)?,
+            watcher: watcher.transpose().map_err(refused)?,
+        })
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    /// `I`, `T` or `E`: outside a block, in one, or in a failed one.
+    pub(super) fn status(&self, session: usize) -> char {
+        self.all[session].status
+    }
+
+    /// Whether a session has anything to wait for.
+    pub(super) fn has_rivals(&self, session: usize) -> bool {
+        self.all.iter().enumerate().any(|(at, other)| at != session && other.may_hold_locks())
+    }
+
+    /// Sends a step. In place of Partita's own changes, PostgreSQL only takes a snapshot.
+    pub(super) fn begin(&mut self, step: &Step) {
+        let sql = match self.target {
+            Target::Postgresql if step.has("own") => "SELECT".to_owned(),
+            Target::Postgresql => without_partita_clauses(&step.sql),
+            Target::Process | Target::Nodes => step.sql.clone(),
+        };
+        let session = &mut self.all[step.session];
+        session.send.send(sql).unwrap();
+        session.is_running = true;
+    }
+
+    /// The outcome of a session's statement, if it ends within the limit.
+    pub(super) fn end_within(&mut self, session: usize, limit: Duration) -> Option<Outcome> {
+        let session = &mut self.all[session];
+        let (outcome, status) = session.receive.recv_timeout(limit).ok()?;
+        session.status = status;
+        session.is_running = false;
+        Some(outcome)
+    }
+
+    /// Waits until a session's statement has ended or is blocked, at most for `patience`.
+    pub(super) fn settle(&mut self, session: usize, patience: Duration) -> Progress {
+        let clock = SystemClock::new();
+        let mut pause = POLL_FIRST;
+        loop {
+            if let Some(outcome) = self.end_within(session, pause) {
+                return Progress::Ended(outcome);
+            }
+            if self.has_rivals(session) && self.is_blocked(session) {
+                return Progress::Blocked;
+            }
+            if clock.monotonic() >= patience {
+                return Progress::Slow;
+            }
+            pause = POLL_MAX.min(pause * 2);
+        }
+    }
+
+    /// Runs a step that has nothing to wait for.
+    pub(super) fn run(&mut self, step: &Step) -> Outcome {
+        self.begin(step);
+        self.end_within(step.session, STEP_LIMIT).unwrap_or_else(|| Err(lost("no answer")))
+    }
+
+    /// Runs a statement in the first session, which has the temporary tables.
+    pub(super) fn query(&mut self, sql: &str) -> Outcome {
+        if self.all[0].is_running { Err(lost("no answer")) } else { self.run(&Step::new(0, sql)) }
+    }
+
+    pub(super) fn cancel(&self, session: usize) {
+        _ = Client::cancel(&self.all[session].address, self.all[session].key);
+    }
+
+    /// Whether a session of PostgreSQL waits for a row, and not for a table or an advisory lock.
+    pub(super) fn waits_for_row(&mut self, session: usize) -> bool {
+        let pid = self.all[session].key.0;
+        let lock = self
+            .ask(&format!("SELECT max(locktype) FROM pg_locks WHERE pid = {pid} AND NOT granted"));
+        lock == "transactionid" || lock == "tuple"
+    }
+
+    /// Ends all transactions, and drops what the scenario has created.
+    pub(super) fn clean_up(mut self) -> Result<(), Failure> {
+        // Idle sessions come first, because the others wait for them.
+        let mut order: Vec<usize> = (0..self.count()).collect();
+        order.sort_by_key(|session| self.all[*session].is_running);
+        for session in order {
+            if self.all[session].is_running {
+                self.cancel(session);
+                self.end_within(session, STEP_LIMIT)
+                    .ok_or_else(|| Failure::new("a step cannot be cancelled", ""))?
+                    .ok();
+            }
+            if self.status(session) != 'I' {
+                _ = self.run(&Step::new(session, "ROLLBACK"));
+            }
+        }
+        let dropped = self.query("DISCARD ALL").and_then(|_| self.query(EMPTY_SCHEMA));
+        dropped.map(|_| ()).map_err(|report| {
+            Failure::new(format!("the schema cannot be dropped: {}", report.code), report.message)
+        })
+    }
+
+    /// A lock may outlive its transaction by a moment, so only a blocker that is known to have a
+    /// transaction counts.
+    fn is_blocked(&mut self, session: usize) -> bool {
+        let blockers = self.ask(&format!("SELECT pg_blocking_pids({})", self.all[session].key.0));
+        let mut pids = blockers.split(['{', ',', '}']).filter_map(|pid| pid.parse::<i32>().ok());
+        pids.any(|pid| self.all.iter().any(|other| other.key.0 == pid && other.may_hold_locks()))
+    }
+
+    fn ask(&mut self, sql: &str) -> String {
+        let value = self.watcher.as_mut().and_then(|watcher| watcher.value(sql).ok());
+        value.flatten().unwrap_or_default()
+    }
+}
+
+fn execute(client: &mut Client, sql: &str) -> Outcome {
+    let answer = match sql.split_once(COPY_ROW) {
+        Some((copy, rows)) => client.copy_in(copy, &(rows.replace(COPY_ROW, "\n") + "\n")),
+        None => client.execute(sql),
+    };
+    answer.map_err(|error| match error {
+        ClientError::Server(report) => report,
+        ClientError::Connection(error) => lost(&error.to_string()),
+    })
+}
+
+fn lost(message: &str) -> Box<Report> {
+    Box::new(Report { code: LOST.to_owned(), message: message.to_owned(), ..Report::default() })
+}
