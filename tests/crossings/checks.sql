@@ -6,18 +6,21 @@
 -- A step with the mark no:NAME turns a check of the last two kinds off.
 
 -- contents rows: the rows that each table holds itself.
+RESET client_encoding;
 SELECT relname, format('SELECT * FROM ONLY %I', relname)
 FROM pg_class
 WHERE relkind = 'r' AND relname !~ '^mirror_of_'
     AND relnamespace IN ('postgres'::regnamespace, pg_my_temp_schema())
 
--- contents definitions: the columns and constraints, as far as they restrict rows.
+-- contents definitions: the columns, sequences and constraints, as far as they restrict rows.
 SELECT 'of columns', $$
     SELECT relname, attname, format_type(atttypid, atttypmod), attnotnull, atthasdef, attidentity,
         attgenerated
     FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
     WHERE attnum > 0 AND NOT attisdropped AND relkind IN ('r', 'p') AND relname !~ '^mirror_of_'
         AND relnamespace IN ('postgres'::regnamespace, pg_my_temp_schema())$$
+UNION ALL
+SELECT 'of sequences', 'SELECT seqtypid, seqincrement, seqmax FROM pg_sequence'
 UNION ALL
 SELECT 'of constraints', $$
     SELECT conrelid::regclass::text, contype, convalidated, condeferrable, condeferred

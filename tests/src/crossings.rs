@@ -40,7 +40,7 @@ impl Failure {
     }
 }
 
-/// The folder of the grammar, the checks and the known failures.
+/// The folder of the grammar, the checks and the lists of seeds.
 fn data_directory() -> PathBuf {
     crate::crate_directory().join("crossings")
 }

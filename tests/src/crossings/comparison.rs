@@ -150,7 +150,7 @@ impl Comparison<'_> {
                 sessions.begin(&event.step);
             }
             let Progress::Ended(expected) = sessions.settle(event.step.session, STEP_LIMIT) else {
-                return missing_wait(sessions, event);
+                return missing_wait(sessions, event, &events[..at]);
             };
             if is_refused || event.step.has("own") {
                 continue;
@@ -255,19 +255,29 @@ impl Comparison<'_> {
     }
 }
 
-/// Judges a step for which only PostgreSQL waits. The servers lock tables differently, but a row
-/// that another transaction has locked or changed cannot be had in either.
-fn missing_wait(sessions: &mut Sessions, event: &Event) -> Verdict {
+/// Judges a step for which only PostgreSQL waits. Schema changes lock differently in the two
+/// servers, but in neither can a step have a locked row, or write a table that LOCK TABLE holds.
+fn missing_wait(sessions: &mut Sessions, event: &Event, earlier: &[Event]) -> Verdict {
+    let step = &event.step;
     let has_rows = event.outcome.as_ref().is_ok_and(|answer| answer.count() > 0);
-    if event.step.has("locks")
-        && has_rows
-        && event.wait == Wait::No
-        && sessions.waits_for_row(event.step.session)
-    {
-        let class = format!("{}: does not wait for a locked row", event.step.kind());
-        return Verdict::Different(Failure::new(class, event.step.to_string()));
+    if !has_rows || event.wait != Wait::No {
+        return Verdict::Open;
     }
-    Verdict::Open
+    // These are the steps of the other sessions' open transactions.
+    let mut open: Vec<&Step> = Vec::new();
+    for other in earlier.iter().filter(|other| other.step.session != step.session) {
+        open.push(&other.step);
+        open.retain(|it| it.session != other.step.session || other.status != 'I');
+    }
+    let is_table_locked = open.iter().any(|it| it.sql.starts_with("LOCK TABLE"))
+        && !open.iter().any(|it| it.has("ddl"));
+    let what = match sessions.awaited_lock(step.session).as_str() {
+        "transactionid" | "tuple" if step.has("locks") => "row",
+        "relation" if is_table_locked && (step.has("adds") || step.has("removes")) => "table",
+        _ => return Verdict::Open,
+    };
+    let class = format!("{}: does not wait for a locked {what}", step.kind());
+    Verdict::Different(Failure::new(class, step.to_string()))
 }
 
 /// Collects the orders that begin with `start`, and in which no transaction comes before one that

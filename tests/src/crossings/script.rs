@@ -38,7 +38,10 @@ impl Step {
         marks.sort();
         marks.dedup();
         for mark in &marks {
-            assert!(MARKS.contains(&mark.as_str()) || mark.starts_with("no:"), "no mark {mark}");
+            let is_word =
+                |check: &str| check.bytes().all(|it| it == b'-' || it.is_ascii_lowercase());
+            let is_known = MARKS.contains(&mark.as_str());
+            assert!(is_known || mark.strip_prefix("no:").is_some_and(is_word), "no mark {mark}");
         }
         Self { marks, ..Self::new(session, sql) }
     }

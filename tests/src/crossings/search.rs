@@ -16,8 +16,9 @@ use super::shrink::shrink;
 use super::trial::{Trial, Trials};
 use crate::number_from_environment;
 
-/// Runs the seeds, or what the environment asks for instead, and panics if any of them fails.
-pub fn search(target: Target, seeds: Range<u64>) {
+/// Runs the seeds that `tests/crossings/seeds.txt` lists for a tier, or what the environment asks
+/// for instead. Panics if any of them fails.
+pub fn search(target: Target, tier: &str) {
     let mut search = Search {
         trials: Trials::start(target),
         output: std::env::var_os("PARTITA_CROSSINGS_OUTPUT").map(PathBuf::from),
@@ -32,7 +33,7 @@ pub fn search(target: Target, seeds: Range<u64>) {
             eprintln!("-- {}\n{}", path.display(), trial.report(&script));
             search.note(&path.file_stem().unwrap().to_string_lossy(), script, trial);
         }),
-        None => search.seeds(target, seeds),
+        None => search.seeds(target, selection(target, tier)),
     }
     if let Some(folder) = &search.output {
         let line = |(error, count): (&String, &usize)| format!("{count} {error}\n");
@@ -120,6 +121,16 @@ impl Search {
             None => eprintln!("-- {name} fails:\n{report}"),
         }
     }
+}
+
+fn selection(target: Target, tier: &str) -> Range<u64> {
+    let text = std::fs::read_to_string(super::data_directory().join("seeds.txt")).unwrap();
+    let range = |line: &str| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let (first, end) = words.strip_prefix(&[tier, target.name()])?.first()?.split_once("..")?;
+        Some(first.parse::<u64>().ok()?..end.parse::<u64>().ok()?)
+    };
+    text.lines().find_map(range).unwrap_or_else(|| panic!("no seeds for {tier} {target:?}"))
 }
 
 fn known_failures(target: Target) -> BTreeSet<u64> {

@@ -154,12 +154,10 @@ impl Sessions {
         _ = Client::cancel(&self.all[session].address, self.all[session].key);
     }
 
-    /// Whether a session of PostgreSQL waits for a row, and not for a table or an advisory lock.
-    pub(super) fn waits_for_row(&mut self, session: usize) -> bool {
+    /// The type of the lock that a session of PostgreSQL waits for.
+    pub(super) fn awaited_lock(&mut self, session: usize) -> String {
         let pid = self.all[session].key.0;
-        let lock = self
-            .ask(&format!("SELECT max(locktype) FROM pg_locks WHERE pid = {pid} AND NOT granted"));
-        lock == "transactionid" || lock == "tuple"
+        self.ask(&format!("SELECT max(locktype) FROM pg_locks WHERE pid = {pid} AND NOT granted"))
     }
 
     /// Ends all transactions, and drops what the scenario has created.

@@ -5,30 +5,30 @@ use tests::crossings::servers::Target;
 
 #[test]
 fn few_seeds_on_one_process() {
-    search(Target::Process, 0..60);
+    search(Target::Process, "quick");
 }
 
 #[test]
 fn few_seeds_on_three_nodes() {
-    search(Target::Nodes, 60..70);
+    search(Target::Nodes, "quick");
 }
 
 #[test]
 fn few_seeds_raise_no_alarm_on_postgresql() {
-    search(Target::Postgresql, 0..70);
+    search(Target::Postgresql, "quick");
 }
 
 #[test]
 fn many_seeds_on_one_process() {
-    search(Target::Process, 100..600);
+    search(Target::Process, "full");
 }
 
 #[test]
 fn many_seeds_on_three_nodes() {
-    search(Target::Nodes, 600..700);
+    search(Target::Nodes, "full");
 }
 
 #[test]
 fn many_seeds_raise_no_alarm_on_postgresql() {
-    search(Target::Postgresql, 100..1100);
+    search(Target::Postgresql, "full");
 }
