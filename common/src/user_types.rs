@@ -29,6 +29,9 @@ pub struct DomainCheck {
     pub oid: Oid,
     pub name: String,
     pub expression: Stored,
+    /// Values that were stored before it may violate it, so a dump adds it after the rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub not_valid: bool,
 }
 
 /// A type of CREATE DOMAIN: values are its base type's, and fulfil conditions.

@@ -96,11 +96,12 @@ impl<'a> Counterparts<'a> {
     }
 
     /// Whether a key of the partition is the same as one of the partitioned table. Included
-    /// columns do not count, because the key by which rows are stored has none.
+    /// columns do not count, because the key by which rows are stored has none. Nor does being
+    /// primary, because a partition has its table's NOT NULL constraints anyway.
     pub fn is_same_key(&self, model: &UniqueConstraint, own: &UniqueConstraint) -> bool {
         let rules = |side: &Side<'_>, key: &UniqueConstraint| {
             let equal_nulls = side.index_of(key).is_some_and(|index| index.nulls_not_distinct);
-            (key.is_primary, side.table.timing_of(key), equal_nulls)
+            (side.table.timing_of(key), equal_nulls)
         };
         self.are_same_columns(&model.columns, &own.columns)
             && rules(&self.whole, model) == rules(&self.partition, own)

@@ -58,7 +58,10 @@ pub(super) async fn rewrite_tables(
         }
         let is_named = *oid == alteration.named;
         let wanted = if is_named { &of_named } else { &of_partitions };
-        let wanted = wanted.as_ref().filter(|_| !add_key::has_primary_key(&now));
+        // A key that a partition has already may turn out to be the counterpart.
+        let is_open =
+            if is_named { !add_key::has_primary_key(&now) } else { now.uniques.is_empty() };
+        let wanted = wanted.as_ref().filter(|_| is_open);
         let target = target(session, plan, &now, wanted).await?;
         if let Some(at) = primary.filter(|_| is_named && wanted.is_some())
             && add_key::has_primary_key(&target.table)

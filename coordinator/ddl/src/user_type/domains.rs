@@ -175,7 +175,7 @@ fn add_check(
                 .unwrap_or(first)
         }
     };
-    domain.checks.push(DomainCheck { oid, name, expression });
+    domain.checks.push(DomainCheck { oid, name, expression, not_valid: false });
     Ok(())
 }
 
@@ -245,7 +245,9 @@ async fn change(
             let (called, oid) =
                 (called.as_ref().map(|it| it.name.clone()), Ids::take(session, 1).await?.oid()?);
             add_check(domain, name, called, check, oid, &context.settings)?;
-            if let (Some(added), false) = (domain.checks.last(), attributes.is_not_valid) {
+            let Some(added) = domain.checks.last_mut() else { return Ok(()) };
+            added.not_valid = attributes.is_not_valid;
+            if !added.not_valid {
                 let condition = Expr::stored(&added.expression);
                 check_rows(session, context, ty, condition, Some(&added.name)).await?;
             }
@@ -266,7 +268,9 @@ async fn change(
             domain.checks[at].name = new_name.name.clone();
         }
         DomainChange::ValidateConstraint(constraint) => {
-            let check = &domain.checks[position(domain, &constraint.name)?];
+            let at = position(domain, &constraint.name)?;
+            let check = &mut domain.checks[at];
+            check.not_valid = false;
             let condition = Expr::stored(&check.expression);
             check_rows(session, context, ty, condition, Some(&check.name)).await?;
         }

@@ -166,10 +166,11 @@ pub(super) fn constraint_definition(
         }
         None => {
             let found = domain_check(system, Oid(args.oid(0)?));
-            let shown = found.map(|(ty, it)| {
-                definition_text::domain_condition(system, ty, &it.expression, args.is_true(1))
-            });
-            text(shown.map(|condition| format!("CHECK ({condition})")))
+            text(found.map(|(ty, it)| {
+                let condition =
+                    definition_text::domain_condition(system, ty, &it.expression, args.is_true(1));
+                format!("CHECK ({condition}){}", if it.not_valid { " NOT VALID" } else { "" })
+            }))
         }
     })
 }

@@ -16,6 +16,7 @@ use common::types::{Scalar, SqlType};
 use common::user_types::UserType;
 
 use super::definitions::{self, SystemRelation};
+use crate::counterparts::Counterparts;
 use crate::storage_parameters::shown;
 
 /// A table's own key is a constraint and an index with one oid. The constraint's comment is stored
@@ -171,36 +172,17 @@ pub fn indexes_of<'a>(
     key.chain(state.indexes_of(table).map(|index| listed_index(table, index)))
 }
 
-/// The index of the partitioned table that one of a partition belongs to: of several that are alike
-/// each has its own.
+/// The index of the partitioned table that one of a partition belongs to.
 pub fn whole_of(state: &CatalogState, index: &ListedIndex<'_>) -> Option<Oid> {
-    index.table.partition_bound.as_ref()?;
-    let whole = state.table(*index.table.parents.first()?)?;
-    let shape = |index: &ListedIndex<'_>| {
-        let names: Vec<String> = index.named_columns().map(|(name, _)| name).collect();
-        let predicate = index
-            .index
-            .and_then(|index| index.predicate.as_ref())
-            .map(|predicate| predicate.definition.clone());
-        (
-            names,
-            predicate,
-            index.unique,
-            index.constraint.map(|constraint| constraint.is_primary),
-            index.method().to_owned(),
-        )
+    let pairs = Counterparts::with_parent(state, index.table)?;
+    let listed = |key: &UniqueConstraint| match key.enforced_by {
+        Enforcement::TableKey => key.oid,
+        Enforcement::Index(index) => index,
     };
-    let wanted = shape(index);
-    let alike = |table: &Table| -> Vec<Oid> {
-        let mut alike: Vec<Oid> = indexes_of(state, table)
-            .filter(|other| shape(other) == wanted)
-            .map(|other| other.oid)
-            .collect();
-        alike.sort_unstable();
-        alike
-    };
-    let position = alike(index.table).iter().position(|oid| *oid == index.oid)?;
-    alike(&whole).get(position).copied()
+    let keys = pairs.keys().into_iter().map(|(model, own)| (listed(model), own.map(listed)));
+    let others = pairs.indexes().into_iter().map(|(model, own)| (model.oid, own.map(|it| it.oid)));
+    let (whole, _) = keys.chain(others).find(|(_, own)| *own == Some(index.oid))?;
+    Some(whole)
 }
 
 /// All indexes.

@@ -140,6 +140,7 @@ fn domain_row(system: &SystemContext, ty: &UserType, check: &DomainCheck) -> Row
         NULL,
         text(definition_text::domain_condition(system, ty.value_type(), &check.expression, false)),
     );
+    row[6] = Datum::Bool(!check.not_valid);
     row[8] = oid(ty.oid);
     row
 }
