@@ -45,6 +45,7 @@ pub struct SequenceMemory(Mutex<Seen>);
 struct Seen {
     current: HashMap<Oid, i64>,
     last: Option<Oid>,
+    draws: u64,
     /// The positions of sequences that only this session's uncommitted changes know, by generation.
     own: BTreeMap<(Oid, u64), SequencePosition>,
     /// Those of the open transaction.
@@ -69,6 +70,7 @@ impl SequenceMemory {
         let mut seen = self.0.lock();
         seen.current.insert(sequence, value);
         seen.last = Some(sequence);
+        seen.draws += 1;
     }
 
     /// The open transaction begins to change the schema.
@@ -103,11 +105,22 @@ impl SequenceMemory {
     }
 
     /// Forgets the generations that ROLLBACK TO has undone, before a change uses their numbers
-    /// again. `state` is what the transaction sees.
+    /// again. `state` is what the transaction sees. A dropped sequence may still come back.
     pub fn forget_undone(&self, state: &CatalogState) {
         self.0.lock().own.retain(|(oid, generation), _| {
-            state.sequence(*oid).is_some_and(|sequence| *generation <= sequence.generation)
+            state.sequence(*oid).is_none_or(|sequence| *generation <= sequence.generation)
         });
+    }
+
+    /// Forgets the positions of a sequence that the transaction has just locked: they are all from
+    /// changes that ROLLBACK TO has undone.
+    pub fn forget_positions(&self, sequence: Oid) {
+        self.0.lock().own.retain(|(oid, _), _| *oid != sequence);
+    }
+
+    /// How often the session has taken values.
+    pub fn draws(&self) -> u64 {
+        self.0.lock().draws
     }
 
     /// Forgets the session's own sequences: their transaction ends.
