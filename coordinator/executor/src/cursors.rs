@@ -15,7 +15,7 @@ pub mod statements;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt32Type;
@@ -76,6 +76,8 @@ pub struct Cursor {
     pub rows: tokio::sync::Mutex<ScrollRows>,
     /// An error has ended it.
     failed: AtomicBool,
+    /// How often it has moved.
+    moves: AtomicU64,
     /// The row where it stands, as far as its keys are known.
     current: Mutex<Option<(RecordBatch, usize)>>,
 }
@@ -97,6 +99,7 @@ impl Cursor {
             created_micros: parts.created_micros,
             rows: tokio::sync::Mutex::new(parts.rows),
             failed: AtomicBool::new(false),
+            moves: AtomicU64::new(0),
             current: Mutex::default(),
         }
     }
@@ -119,9 +122,15 @@ impl Cursor {
 
     /// Notes where the cursor stands now.
     pub(crate) fn set_current(&self, current: Option<(RecordBatch, usize)>) {
+        self.moves.fetch_add(1, Ordering::Relaxed);
         if !self.keys.is_empty() {
             *self.current.lock() = current;
         }
+    }
+
+    /// A number that every FETCH and MOVE changes.
+    pub(crate) fn moves(&self) -> u64 {
+        self.moves.load(Ordering::Relaxed)
     }
 
     /// Whether it may have keys of the rows in a key space.

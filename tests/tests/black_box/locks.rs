@@ -515,3 +515,27 @@ fn sessions_of_all_coordinators_are_in_reach() {
     let gone = format!("select count(*) from pg_stat_activity where pid = {pid}");
     assert!(wait::until(SOON, || (number(&mut here, &gone) == 0).then_some(())).is_some());
 }
+
+/// The rows that an attempt has fetched from an earlier cursor cannot be given back, so the
+/// statement fails instead of running again without them.
+#[test]
+fn a_statement_that_has_moved_a_cursor_does_not_run_again() {
+    let (_directory, partita) = start(1);
+    let [mut holder, mut reader] = [(); 2].map(|()| connect(partita.address()));
+    create_rows(&mut holder);
+    run(
+        &mut holder,
+        "create function fetched() returns int language plpgsql as \
+         $$ declare c refcursor := 'c'; n int; begin fetch c into n; return n; end $$",
+    );
+    run(&mut holder, "begin");
+    run(&mut holder, "update t set v = 1 where id = 3");
+    run(&mut reader, "begin");
+    run(&mut reader, "declare c cursor for select generate_series(1, 10)");
+    let update = std::thread::spawn(move || {
+        code(&reader.execute("update t set v = v + fetched() where id < 4"))
+    });
+    until_waiting(&mut connect(partita.address()), 1);
+    run(&mut holder, "commit");
+    assert_eq!(update.join().unwrap(), "40001");
+}

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use common::error::Report;
+use schema::isolation::concurrent_change;
 use schema::settings::Settings;
 use schema::settings::scope::SettingsScope;
 use txn::deferred::DeferredMark;
@@ -37,7 +38,8 @@ struct BuiltInEffects {
 struct CodeEffects {
     settings: Settings,
     scope: SettingsScope,
-    cursors: Vec<Arc<Cursor>>,
+    /// The open cursors, each with its [`Cursor::moves`].
+    cursors: Vec<(Arc<Cursor>, u64)>,
 }
 
 /// What becomes of the locks of an attempt.
@@ -66,18 +68,28 @@ impl StatementStart {
                 Box::new(CodeEffects {
                     settings: session.settings.clone(),
                     scope: session.settings_scope.clone(),
-                    cursors: session.cursors.all(),
+                    cursors: session
+                        .cursors
+                        .all()
+                        .iter()
+                        .map(|it| (Arc::clone(it), it.moves()))
+                        .collect(),
                 })
             }),
         }
     }
 
-    /// Undoes what the statement has done.
+    /// Undoes what the statement has done. The rows that it has fetched from an earlier cursor
+    /// cannot be given back, so it fails with 40001 then.
     pub(super) async fn restore(
         &self,
         session: &mut SessionState,
         locks: Locks,
     ) -> Result<(), Report> {
+        let mut cursors = self.of_code.iter().flat_map(|before| &before.cursors);
+        if cursors.any(|(cursor, moves)| cursor.moves() != *moves) {
+            return Err(concurrent_change(false));
+        }
         match locks {
             Locks::Keep => session.transaction.undo_writes(&self.writes).await?,
             Locks::Release => session.transaction.undo(&self.writes).await?,
@@ -97,7 +109,7 @@ impl StatementStart {
             session.settings = before.settings.clone();
             session.settings_scope = before.scope.clone();
             for cursor in session.cursors.all() {
-                if !before.cursors.iter().any(|known| Arc::ptr_eq(known, &cursor)) {
+                if !before.cursors.iter().any(|(known, _)| Arc::ptr_eq(known, &cursor)) {
                     session.cursors.close(&cursor.name);
                 }
             }

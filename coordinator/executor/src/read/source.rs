@@ -5,7 +5,8 @@
 //!
 //! A row that is locked by itself costs a call to its owner, and most functions only compute. So
 //! after many rows without any statement in a function, rows are gathered again. If a function then
-//! runs a statement after all, it has missed the gathered rows, and the attempt is void.
+//! runs a statement after all, it has missed the gathered rows, and the attempt is void. Sequence
+//! values would be lost with it, so a statement that has taken some never gathers.
 
 use arrow::compute::concat_batches;
 use common::error::Report;
@@ -33,14 +34,16 @@ pub(crate) struct Paced {
     may_gather: bool,
     /// The session's count of statements in functions when the plan began.
     statements: u64,
+    /// Its count of draws from sequences then.
+    draws: u64,
     rows: usize,
 }
 
 impl Source {
     pub(super) fn paced(session: &SessionState, run: PacedRun, locks_rows: bool) -> Self {
         let may_gather = locks_rows && !session.statement.attempt.is_strict;
-        let statements = session.calls.statements;
-        Self::Paced(Box::new(Paced { run, may_gather, statements, rows: 0 }))
+        let (statements, draws) = (session.calls.statements, session.sequences.draws());
+        Self::Paced(Box::new(Paced { run, may_gather, statements, draws, rows: 0 }))
     }
 
     /// Whether the caller must write each part before it asks for the next.
@@ -64,7 +67,11 @@ impl Paced {
         let Some(first) = self.run.next(session).await? else { return Ok(None) };
         self.rows += first.num_rows();
         let is_quiet = |session: &SessionState| session.calls.statements == self.statements;
-        if !self.may_gather || self.rows < GATHERED_ROWS || !is_quiet(session) {
+        if !self.may_gather
+            || self.rows < GATHERED_ROWS
+            || !is_quiet(session)
+            || session.sequences.draws() != self.draws
+        {
             return Ok(Some(Part::Batch(first)));
         }
         let (schema, mut bytes) = (first.schema(), total_bytes(&first));

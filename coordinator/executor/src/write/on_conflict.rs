@@ -69,6 +69,11 @@ impl Touched {
         Ok(self.rows.insert(row))
     }
 
+    /// Forgets a row that was not written after all.
+    pub(crate) fn remove(&mut self, row: &(Oid, Bytes)) {
+        self.rows.remove(row);
+    }
+
     fn contains(&self, row: &(Oid, Bytes)) -> bool {
         self.rows.contains(row)
     }

@@ -147,7 +147,12 @@ impl<'a> Change<'a> {
             }
             let mut locked = found.lock(session, unsent, &self.targets, self.action()).await?;
             while let Some(row) = locked.next_row()? {
-                self.add(session, &checks, row, unsent, &mut returned).await?;
+                let identity = touched.is_some().then(|| (row.table, row.key.clone()));
+                if !self.add(session, &checks, row, unsent, &mut returned).await?
+                    && let (Some(touched), Some(identity)) = (touched.as_deref_mut(), identity)
+                {
+                    touched.remove(&identity);
+                }
                 unsent.send_if_large(session).await?;
             }
         }
@@ -158,7 +163,7 @@ impl<'a> Change<'a> {
         if self.assigned.is_some() { "updated" } else { "deleted" }
     }
 
-    /// Adds the change of one locked row, unless a trigger leaves it as it is.
+    /// Adds the change of one locked row. Returns `false` if a trigger leaves it as it is.
     async fn add(
         &self,
         session: &mut SessionState,
@@ -166,7 +171,7 @@ impl<'a> Change<'a> {
         row: RowToChange,
         unsent: &Unsent,
         returned: &mut Returned<'_>,
-    ) -> Result<(), Report> {
+    ) -> Result<bool, Report> {
         let member = self.targets.member(row.table)?;
         let target = &member.target;
         let stored = target.decode(&row.old)?;
@@ -179,7 +184,7 @@ impl<'a> Change<'a> {
             let Some(written) =
                 write_changed(session, &self.targets, member, checks, (old, new), unsent).await?
             else {
-                return Ok(());
+                return Ok(false);
             };
             // The last of them identifies the table.
             if written.table != row.table
@@ -190,11 +195,11 @@ impl<'a> Change<'a> {
             Some(written.row)
         } else {
             if !remove(session, target, &old, unsent).await? {
-                return Ok(());
+                return Ok(false);
             }
             None
         };
-        returned.add(session, [shown.as_deref(), new.as_deref()], &from).await
+        returned.add(session, [shown.as_deref(), new.as_deref()], &from).await.map(|()| true)
     }
 }
 
