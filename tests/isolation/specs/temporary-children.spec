@@ -24,9 +24,11 @@ step merge { MERGE INTO tp USING (VALUES (2), (3)) s (id) ON tp.id = s.id WHEN M
 step lock { SELECT id FROM tp ORDER BY id FOR UPDATE; }
 step delete { DELETE FROM tv WHERE id > 1; }
 step truncate { TRUNCATE tp; }
+step alter { ALTER TABLE tp ADD CHECK (v >= 0); }
 step left { INSERT INTO tu VALUES (1); SELECT * FROM tu; SELECT count(*) FROM pg_proc WHERE proname = 'of_row'; }
 teardown { DISCARD TEMP; }
 
 permutation own read update merge lock delete own truncate own
 permutation read child read own update own read delete own truncate own read
+permutation alter
 permutation depend discard left

@@ -73,6 +73,10 @@ impl Alteration {
             return current(session, oid);
         }
         let table = Box::pin(locked(session, oid)).await?;
+        if session.state().is_of_other_session(&table, session.temporary_schema.as_deref()) {
+            let message = "cannot alter temporary tables of other sessions";
+            return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         if !self.only_renames {
             refuse_pending(session, &table, "ALTER TABLE")?;
         }
