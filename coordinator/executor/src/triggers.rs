@@ -38,7 +38,7 @@ use crate::constraints::unique_keys;
 use crate::routine_calls::function_call::FunctionCall;
 use crate::session::SessionState;
 use crate::session::statement_state::Assigned;
-use crate::triggers::firing::{Firing, Relation};
+use crate::triggers::firing::{Firing, FiringStage, Relation};
 
 /// What happens to rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -371,6 +371,7 @@ pub async fn fire_for_statement(
                     operation: event.operation(),
                     old: None,
                     new: None,
+                    stage: FiringStage::Whole,
                 };
                 fire(session, &firing).await?;
             }
@@ -445,6 +446,11 @@ async fn after_rows(session: &mut SessionState, events: Vec<RowEvent>) -> Result
                 .constraint
                 .is_some_and(|timing| session.transaction.defers_trigger(trigger.oid, timing))
             {
+                if !trigger.is_of_key()
+                    && !after_row(session, &target, trigger, &event, FiringStage::Condition).await?
+                {
+                    continue;
+                }
                 session.settings.roles().refuse_restricted("fire deferred trigger")?;
                 let what = What::Fires(Box::new(event.clone()));
                 deferred.push(Task {
@@ -456,7 +462,7 @@ async fn after_rows(session: &mut SessionState, events: Vec<RowEvent>) -> Result
             } else if trigger.is_of_key() {
                 of_keys.entry((event.table, trigger.oid)).or_default().push(event.clone());
             } else {
-                after_row(session, &target, trigger, &event).await?;
+                after_row(session, &target, trigger, &event, FiringStage::Whole).await?;
             }
         }
     }
@@ -521,7 +527,9 @@ pub(crate) async fn after_deferred(
             Some(trigger) if trigger.is_of_key() => {
                 of_keys.entry((task.child, trigger.oid)).or_default().push(RowEvent::clone(event));
             }
-            Some(trigger) => after_row(session, &target, trigger, event).await?,
+            Some(trigger) => {
+                after_row(session, &target, trigger, event, FiringStage::Function).await?;
+            }
             None => {}
         }
     }
@@ -536,18 +544,22 @@ fn event_of(event: &RowEvent) -> Event {
     }
 }
 
+/// Fires an AFTER trigger for a row that concerns it. Returns whether that has given a row.
 async fn after_row(
     session: &mut SessionState,
     target: &TargetTable,
     trigger: &Trigger,
     row: &RowEvent,
-) -> Result<(), Report> {
+    stage: FiringStage,
+) -> Result<bool, Report> {
     let event = event_of(row);
     let rows = row.old.as_deref().zip(row.new.as_deref());
     if !event.concerns(trigger)
-        || event == Event::Update && !is_assigned(session, trigger, row.table, rows)
+        || stage != FiringStage::Function
+            && event == Event::Update
+            && !is_assigned(session, trigger, row.table, rows)
     {
-        return Ok(());
+        return Ok(false);
     }
     let (old, new) = (
         row.old.as_ref().map(|row| target.visible_of(row)),
@@ -560,8 +572,9 @@ async fn after_row(
         operation: event.operation(),
         old: old.as_deref(),
         new: new.as_deref(),
+        stage,
     };
-    fire(session, &firing).await.map(|_| ())
+    fire(session, &firing).await.map(|row| row.is_some())
 }
 
 /// Carries out the change of a view's row by its triggers: the row that comes of it; `None`: there
@@ -586,6 +599,7 @@ pub(crate) async fn instead_of(
             operation: event.operation(),
             old: old.as_deref(),
             new: new.as_deref(),
+            stage: FiringStage::Whole,
         };
         match fire(session, &firing).await? {
             Some(row) if event != Event::Delete => new = Some(row),

@@ -15,7 +15,7 @@ use common::types::{Scalar, SqlType};
 use executor::read::local_rows::source_of;
 use executor::session::SessionState;
 use executor::session::call_frame::CallFrame;
-use executor::triggers::firing::{Firing, Relation, TransitionTables};
+use executor::triggers::firing::{Firing, FiringStage, Relation, TransitionTables};
 use futures::future::BoxFuture;
 use plpgsql::{Returns, Signature};
 use syntax::ast::Expr;
@@ -73,10 +73,17 @@ async fn run_here(
     let tables = transition_tables(session, firing)?;
     let mut frame = CallFrame::new(session)?;
     // The condition belongs to the statement, and has its role and settings.
-    if let Some(condition) = &ready.condition
-        && interpret(&mut frame, condition, firing, (ready.row, Scalar::Bool.into())).await?
-            != Datum::Bool(true)
-    {
+    let holds = match ready.condition.as_ref().filter(|_| firing.stage != FiringStage::Function) {
+        Some(condition) => {
+            interpret(&mut frame, condition, firing, (ready.row, Scalar::Bool.into())).await?
+                == Datum::Bool(true)
+        }
+        None => true,
+    };
+    if firing.stage == FiringStage::Condition {
+        return Ok(holds.then(Vec::new));
+    }
+    if !holds {
         return Ok(firing.new.or(firing.old).map(<[Datum]>::to_vec));
     }
     let Some((routine, function)) = &ready.function else {

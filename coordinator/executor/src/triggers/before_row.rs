@@ -4,7 +4,7 @@ use common::datum::Datum;
 use common::error::Report;
 use schema::target_table::TargetTable;
 
-use super::firing::{Firing, Relation};
+use super::firing::{Firing, FiringStage, Relation};
 use super::{Event, fire, is_assigned};
 use crate::session::SessionState;
 use crate::write::found_rows::HeldRow;
@@ -81,6 +81,7 @@ async fn before_row(
             operation: event.operation(),
             old: old.as_deref(),
             new: new.as_deref(),
+            stage: FiringStage::Whole,
         };
         match fire(session, &firing).await? {
             Some(row) if event != Event::Delete => new = Some(row),

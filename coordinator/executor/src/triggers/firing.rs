@@ -49,4 +49,14 @@ pub struct Firing<'a> {
     /// Visible rows.
     pub old: Option<&'a [Datum]>,
     pub new: Option<&'a [Datum]>,
+    pub stage: FiringStage,
+}
+
+/// What a firing runs. A deferred trigger tests its condition long before it calls its function.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FiringStage {
+    Whole,
+    /// The firing returns a row if the condition holds, and NULL otherwise.
+    Condition,
+    Function,
 }
