@@ -18,6 +18,7 @@ use executor::session::SessionState;
 use partition::key::KeyColumn;
 
 use crate::change::transaction::NewestRows;
+use crate::definition::table_builder::compare_bytes;
 use crate::sequence;
 use crate::table::rewrite::{Rewrite, rewrite};
 
@@ -101,6 +102,12 @@ fn encoded(table: &Table, index: &Index) -> Vec<KeyColumn> {
 /// Rewrites a table as it is, from its newest rows.
 async fn encode_again(session: &mut SessionState, table: Oid) -> Result<(), Report> {
     rewrite(NewestRows::of(session).await?.session(), table, |_, old| {
+        if !compare_bytes(&old.columns, &old.partitioning.key_columns) {
+            return Err(Report::unsupported(format!(
+                "a field with a nondeterministic collation in the key of table \"{}\"",
+                old.name
+            )));
+        }
         let (values, fresh, dropped, more) = Default::default();
         Ok(Rewrite { table: old.clone(), values, fresh, dropped, more, source: None })
     })

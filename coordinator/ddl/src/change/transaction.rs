@@ -87,13 +87,26 @@ pub(crate) fn refuse_pending(
     table: &Table,
     command: &str,
 ) -> Result<(), Report> {
-    let reason = if session.cursors.is_in_use(table.oid) {
-        "it is being used by active queries in this session"
-    } else if session.transaction.has_deferred_of(table.oid) {
-        "it has pending trigger events"
-    } else {
-        return Ok(());
-    };
+    refuse_in_use(session, table, command)?;
+    if session.transaction.has_deferred_of(table.oid) {
+        return Err(in_use(table, command, "it has pending trigger events"));
+    }
+    Ok(())
+}
+
+/// Only the first of these, for a command that leaves the rows where they are.
+pub(crate) fn refuse_in_use(
+    session: &SessionState,
+    table: &Table,
+    command: &str,
+) -> Result<(), Report> {
+    if session.cursors.is_in_use(table.oid) {
+        return Err(in_use(table, command, "it is being used by active queries in this session"));
+    }
+    Ok(())
+}
+
+fn in_use(table: &Table, command: &str, reason: &str) -> Report {
     let message = format!("cannot {command} \"{}\" because {reason}", table.name);
-    Err(Report::new(SqlState::OBJECT_IN_USE, message))
+    Report::new(SqlState::OBJECT_IN_USE, message)
 }

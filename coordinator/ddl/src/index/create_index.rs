@@ -21,7 +21,7 @@ use crate::change::proposal::{
     ATTEMPTS_MAX, propose, propose_now, too_many_attempts, with_next_epochs,
 };
 use crate::change::table_locks::locked_as;
-use crate::change::transaction::{end_alone, refuse_pending};
+use crate::change::transaction::{end_alone, refuse_in_use};
 use crate::definition::index_builder::{IndexDraft, copied_index};
 use crate::definition::index_keys::FUNCTIONS_PROTOCOL;
 use crate::definition::inverted::{unused_warning, with_tokens};
@@ -130,7 +130,7 @@ async fn create_one(
         let context = DdlContext::of(session);
         let table = context.table(&create.table.name)?.filter(|table| table.oid == locked);
         let table = table.ok_or_else(object_locks::outdated)?;
-        refuse_pending(session, &table, "CREATE INDEX")?;
+        refuse_in_use(session, &table, "CREATE INDEX")?;
         let schema_name =
             context.state.schema(table.schema).map(|s| s.name.clone()).unwrap_or_default();
         if let Some(name) = &given

@@ -26,7 +26,7 @@ use crate::expression::index_expression;
 use crate::lookup::context::DdlContext;
 use crate::table::alteration::{Alteration, TablePlan, current};
 use crate::table::repartition::global_indexes;
-use crate::table::rewrite::{Rewrite, rewrite};
+use crate::table::rewrite::{Rewrite, recut, rewrite};
 use crate::table::{add_key, alter_foreign_key, collated_keys, drop_key};
 
 /// The definition that a rewrite gives a table.
@@ -146,6 +146,7 @@ async fn rewrite_table(
         stored.indexes.retain(|index| Some(*index) != spare_index);
         let map = context.state.partition_map(stored.storage);
         let map = map.ok_or_else(|| Report::internal("a table has no partition map"))?;
+        let map = recut(&map, &stored.partitioning.key, &table.partitioning.key);
         let changes = global_indexes(session, &context, &stored, &mut table, &map).await?;
         if !changes.is_empty() {
             propose_now(session, &changes).await?;

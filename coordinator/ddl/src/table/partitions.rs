@@ -15,6 +15,7 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::inner_queries::rows_of;
 use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use schema::counterparts::Counterparts;
 use schema::names::generated_name;
 use schema::partition_routing::Membership;
@@ -310,6 +311,8 @@ async fn has_row_outside(
     // No SQL condition can express it.
     let membership = Membership::under(&context.state, table, Arc::clone(parent), bound.clone());
     let types: Vec<SqlType> = table.visible_columns().map(|column| column.ty).collect();
+    // Row security must hide no row from the validation.
+    let session = &mut *AsOwner::of(session, table.oid)?;
     let snapshot = session.transaction.exchange_snapshot(None);
     let all = Select::of([Expr::star(None)]).reading(Source::table(ObjectName::of_oid(table.oid)));
     let rows = rows_of(session, all.into(), &types).await;

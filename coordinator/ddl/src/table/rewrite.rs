@@ -222,7 +222,7 @@ fn require_pins(old: (&Table, &PartitionMap), new: (&Table, &PartitionMap)) -> R
 /// A map for keys of other types. A bound keeps its values where the new types have them, and goes
 /// where they have not. Nor can a bound inside a hash bucket stay, since its values hash
 /// differently.
-fn recut(map: &PartitionMap, old: &KeySchema, new: &KeySchema) -> PartitionMap {
+pub(super) fn recut(map: &PartitionMap, old: &KeySchema, new: &KeySchema) -> PartitionMap {
     let format = FormatSettings::default();
     let converted = |lower: &Bytes| {
         let (values, _) = old.decode(lower);

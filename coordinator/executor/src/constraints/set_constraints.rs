@@ -51,7 +51,10 @@ fn named(session: &SessionState, name: &ObjectName, deferred: bool) -> Result<Ve
             format!("schema \"{schema}\" does not exist"),
         ));
     }
-    let path = schema.map_or_else(|| settings.search_path.to_vec(), |schema| vec![schema]);
+    let path: Vec<String> = schema.map_or_else(
+        || settings.relation_schemas().map(str::to_owned).collect(),
+        |schema| vec![schema],
+    );
     for schema in path.iter().filter_map(|name| state.schema_named(name)) {
         let tables: Vec<_> = state.tables_in(schema.oid).collect();
         let uniques: Vec<_> = tables

@@ -167,9 +167,8 @@ async fn change_children(
                     unchanged.insert(parent.canonical.clone());
                     continue;
                 }
-                if parent.action == ReferentialAction::SetDefault
-                    && !target.table.triggers.is_empty()
-                {
+                // A default may equal the key that is gone, and a trigger may restore that key.
+                if parent.action == ReferentialAction::SetDefault {
                     unchanged.insert(parent.canonical.clone());
                 }
                 let (checks, row) = (RowChecks::default(), (held, member.shown(new)));
