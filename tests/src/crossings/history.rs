@@ -79,6 +79,9 @@ pub(super) struct Transaction {
     pub(super) ended: usize,
 }
 
+/// The savepoints of an open transaction: their names and positions.
+type Savepoints<'a> = Vec<(&'a str, usize)>;
+
 /// The steps in the order in which they ended.
 #[derive(Debug, Default)]
 pub(super) struct History {
@@ -89,7 +92,7 @@ impl History {
     /// The transactions that the server has acknowledged, in that order.
     pub(super) fn committed(&self) -> Vec<Transaction> {
         let mut committed = Vec::new();
-        let mut open: BTreeMap<usize, (Transaction, Vec<(&str, usize)>)> = BTreeMap::new();
+        let mut open: BTreeMap<usize, (Transaction, Savepoints<'_>)> = BTreeMap::new();
         for (at, event) in self.events.iter().enumerate() {
             let Step { session, sql, .. } = &event.step;
             let (transaction, savepoints) = open.entry(*session).or_insert_with(|| {

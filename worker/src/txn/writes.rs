@@ -262,11 +262,8 @@ impl Planner {
             let must_read = target.is_fed
                 || !target.indexes.is_empty()
                 || write.precondition != Precondition::None;
-            let earlier = if !written.is_empty() {
-                written.get(&(part.relation, write.key.clone())).cloned()
-            } else {
-                None
-            };
+            let lookup = (!written.is_empty()).then(|| (part.relation, write.key.clone()));
+            let earlier = lookup.and_then(|key| written.get(&key).cloned());
             let old = match earlier {
                 Some(row) => row.map(|row| (Timestamp::MAX, row)),
                 None if !must_read => None,
