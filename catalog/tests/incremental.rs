@@ -138,6 +138,15 @@ fn statement(state: &CatalogState, (kind, pick): (u8, usize), id: u32) -> Vec<Ch
     }
 }
 
+/// A description without the earlier key spaces of its maps, which only a commit records.
+fn without_origins(description: &str) -> Vec<String> {
+    let cut = |line: &str| match line.find(", origin: ").zip(line.rfind(", complete_from: ")) {
+        Some((start, end)) => [&line[..start], &line[end..]].concat(),
+        None => line.to_owned(),
+    };
+    description.lines().map(cut).collect()
+}
+
 /// What a state's objects are and what its lookups answer. The lookups are checked against scans on
 /// the way.
 fn describe(state: &CatalogState) -> String {
@@ -306,8 +315,10 @@ impl Cluster {
         assert_eq!(describe(&self.database), describe(&self.committed.of_database(POSTGRES)));
         let seen = self.transaction.of_database_after(&self.database);
         assert_eq!(
-            describe(&seen),
-            describe(&apply(&self.committed, &self.made.concat()).of_database(POSTGRES))
+            without_origins(&describe(&seen)),
+            without_origins(&describe(
+                &apply(&self.committed, &self.made.concat()).of_database(POSTGRES)
+            ))
         );
         // Workers know every key space that the transaction sees, and the steps so far add up to
         // all pending changes.

@@ -18,6 +18,8 @@ pub(super) fn note_replaced(old: &Contents, next: &mut Contents) {
     let replaced: Vec<(Arc<Table>, Arc<Table>)> = (next.tables.differences(&old.tables))
         .filter_map(|changed| changed.old.zip(changed.new))
         .filter(|(before, now)| before.storage != now.storage && !now.is_mirror())
+        // No other transaction has a snapshot of a key space that was never committed.
+        .filter(|(before, _)| !old.pending.contains_key(&before.storage))
         .map(|(before, now)| (Arc::clone(before), Arc::clone(now)))
         .collect();
     for (before, now) in replaced {
