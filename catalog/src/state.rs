@@ -44,7 +44,6 @@ mod index_changes;
 mod lookups;
 mod outdated_writers;
 pub mod pending;
-mod placements;
 mod policies;
 mod projection;
 pub mod rebalancing;
@@ -54,7 +53,6 @@ mod row_types;
 mod statistics;
 mod storage_changes;
 pub mod streams;
-mod temporary;
 pub(crate) mod terms;
 
 use std::collections::HashSet;

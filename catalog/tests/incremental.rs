@@ -248,7 +248,9 @@ impl Cluster {
     fn end(&mut self, commits: bool) {
         let changes = std::mem::take(&mut self.made).concat();
         if commits {
-            self.committed = apply(&self.committed, &changes);
+            // A commit also raises the epochs of the tables whose writers must bind again.
+            let commit = Change::OfTransaction(TRANSACTION, Step::Publish(changes.clone()));
+            self.committed = apply(&self.committed, &[commit]);
         }
         self.propose(if commits { Step::Publish(changes) } else { Step::Discard });
         self.transaction = TransactionState::new(TRANSACTION, Arc::clone(&self.public));

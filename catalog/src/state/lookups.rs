@@ -1,6 +1,10 @@
 //! Indexed lookups for code that would otherwise scan all objects of a kind. Results are in the
 //! order of oids.
 
+pub(super) mod temporary;
+
+pub(super) mod placements;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -26,7 +26,7 @@ use crate::index::create_index;
 use crate::permissions::statement_checks;
 use crate::role::roles;
 use crate::routine::routines;
-use crate::table::{create_table, split_merge, truncate};
+use crate::table::{create_table, repartition::split_merge, truncate};
 use crate::user_type::type_statements;
 use crate::view::{materialized, views};
 use crate::{

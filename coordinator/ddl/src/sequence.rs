@@ -114,7 +114,8 @@ pub(crate) async fn lock(session: &SessionState, sequence: Oid) -> Result<bool, 
     let own = session.reading(public.version(), ReadAt::Newest).own;
     let holds_locks = own.is_some_and(|own| !own.known_at.is_empty());
     let awaited = if holds_locks { AwaitedUsers::OfEarlierStatements } else { AwaitedUsers::All };
-    let locking = session.locks.lock_sequence(changes, sequence, awaited, session.lock_wait());
+    let announce = changes.announce_sequence(sequence, awaited);
+    let locking = session.locks.lock_sequence(announce, sequence, session.lock_wait());
     let is_new = Box::pin(locking).await?;
     if is_new {
         session.sequences.forget_positions(sequence);

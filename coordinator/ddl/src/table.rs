@@ -16,7 +16,6 @@
 //! | `partition_bounds` | FOR VALUES |
 //! | `truncate`, `temporary` | TRUNCATE; ON COMMIT and DISCARD TEMP |
 
-mod add_column;
 mod add_key;
 mod alter_check;
 mod alter_column;
@@ -26,7 +25,6 @@ mod alter_rows;
 pub(crate) mod alter_table;
 mod alteration;
 mod collated_keys;
-mod column_type;
 pub(crate) mod create_table;
 mod drop_column;
 mod drop_key;
@@ -39,10 +37,7 @@ mod partition_bounds;
 mod partitions;
 pub(crate) mod repartition;
 pub(crate) mod rewrite;
-pub(crate) mod salting;
-pub(crate) mod split_merge;
 pub(crate) mod storage_hints;
 pub(crate) mod temporary;
 pub(crate) mod truncate;
 mod typed_tables;
-mod using_index;

@@ -26,7 +26,7 @@ use common::sqlstate::SqlState;
 use compiler::bound::{BoundStatement, OutputColumn};
 use parking_lot::Mutex;
 use schema::write_set::WriteSet;
-use txn::moved_rows::MovedRows;
+use txn::transaction::moved_rows::MovedRows;
 
 use crate::prepared::Prepared;
 

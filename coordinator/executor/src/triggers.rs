@@ -32,7 +32,7 @@ use functions::context::SessionSettings;
 use schema::schema_view::SchemaView;
 use schema::target_table::{self, TargetTable, watchers};
 use schema::write_set::RowEvent;
-use txn::deferred::{Task, What};
+use txn::transaction_block::deferred::{Task, What};
 
 use crate::constraints::unique_keys;
 use crate::routine_calls::function_call::FunctionCall;

@@ -17,7 +17,7 @@ use crate::conversion::{convert, with_element};
 use crate::evaluate::in_sql;
 use crate::interpreter::Interpreter;
 use crate::names::not_assigned;
-use crate::row_shapes::is_dropped;
+use crate::slots::row_shapes::is_dropped;
 use crate::slots::{Shape, Slot};
 
 impl Interpreter<'_> {

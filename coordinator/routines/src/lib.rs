@@ -47,7 +47,6 @@ mod names;
 mod program_start;
 pub mod programs;
 mod returned;
-mod row_shapes;
 mod search_trigger;
 mod slots;
 mod trigger;

@@ -1,5 +1,7 @@
 //! Values of variables.
 
+pub(crate) mod row_shapes;
+
 use common::composites::RowType;
 use common::datum::Datum;
 use common::error::{Report, SqlError};

@@ -33,7 +33,6 @@
 pub mod built_in;
 pub mod capture;
 pub mod counterparts;
-mod duplicate_keys;
 pub mod foreign_keys;
 pub mod isolation;
 pub mod mirror;

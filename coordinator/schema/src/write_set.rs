@@ -1,5 +1,7 @@
 //! The rows that a statement writes, sorted by the group and partition that own them.
 
+pub(crate) mod duplicate_keys;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;

@@ -228,7 +228,7 @@ impl Client {
     }
 }
 
-/// Whether a statement may write, and returns rows. A procedure must stay free to commit, and checks
+/// Whether a statement may write and returns rows. A procedure must stay free to commit, and checks
 /// its own result.
 fn changes_and_returns(prepared: &Prepared) -> bool {
     match &prepared.bound.statement {

@@ -12,8 +12,6 @@
 //! locks from the coordinators ([`AdvisorySessions::collect`]), and a holder is ended when the
 //! keeper has not confirmed it for [`LEASE`], which is before the keeper forgets it.
 
-mod sequence_locks;
-
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -30,9 +28,9 @@ use rpc::locks::{AdvisoryKey, LockMode, LockWait, WaitLimit};
 use rpc::worker_api::WorkerApi;
 use tokio_util::sync::CancellationToken;
 
-pub use self::sequence_locks::locked_sequence;
-use self::sequence_locks::{SequenceUsers, SequenceUses};
 use crate::coordinator::{ConnectedSession, Coordinator};
+pub use crate::sequence_locks::locked_sequence;
+use crate::sequence_locks::{SequenceUsers, SequenceUses};
 
 /// How often the keeper of advisory locks hears of the sessions that have some.
 const KEEP_SESSIONS: Duration = Duration::from_secs(1);
@@ -89,7 +87,7 @@ pub struct AdvisorySessions {
     sessions: Mutex<HashMap<i32, Weak<SessionLocks>>>,
     /// How often a keeper has collected the locks.
     collections: AtomicU64,
-    sequence_users: SequenceUsers,
+    pub(crate) sequence_users: SequenceUsers,
 }
 
 impl AdvisorySessions {
@@ -113,11 +111,11 @@ impl AdvisorySessions {
 
 /// The advisory locks of one session.
 pub struct SessionLocks {
-    coordinator: Arc<Coordinator>,
-    this: Weak<Self>,
-    session: i32,
-    connected: Arc<ConnectedSession>,
-    sequences: SequenceUses,
+    pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) this: Weak<Self>,
+    pub(crate) session: i32,
+    pub(crate) connected: Arc<ConnectedSession>,
+    pub(crate) sequences: SequenceUses,
     /// When the keeper last knew of the locks, by the monotonic clock.
     confirmed: Mutex<Duration>,
     taken: Mutex<HashMap<AdvisoryKey, Taken>>,
@@ -127,7 +125,7 @@ pub struct SessionLocks {
 
 /// How long a lock is held.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Scope {
+pub(crate) enum Scope {
     Session,
     Transaction,
     /// Until the transaction ends, or returns to an earlier savepoint.
@@ -135,10 +133,10 @@ enum Scope {
 }
 
 /// What a function's name asks for.
-struct Asked {
-    waits: bool,
-    scope: Scope,
-    mode: LockMode,
+pub(crate) struct Asked {
+    pub(crate) waits: bool,
+    pub(crate) scope: Scope,
+    pub(crate) mode: LockMode,
 }
 
 impl Asked {
@@ -198,12 +196,17 @@ impl SessionLocks {
         Ok(if asked.waits { Datum::Null } else { Datum::Bool(locked) })
     }
 
-    fn holds(&self, key: AdvisoryKey, mode: LockMode) -> bool {
+    pub(crate) fn holds(&self, key: AdvisoryKey, mode: LockMode) -> bool {
         let taken = self.taken.lock();
         taken.get(&key).is_some_and(|it| it.by_session.get(mode) + it.by_transaction.get(mode) > 0)
     }
 
-    async fn lock(&self, key: AdvisoryKey, asked: &Asked, wait: LockWait) -> Result<bool, Report> {
+    pub(crate) async fn lock(
+        &self,
+        key: AdvisoryKey,
+        asked: &Asked,
+        wait: LockWait,
+    ) -> Result<bool, Report> {
         let is_held = self.holds(key, asked.mode);
         let all = &self.coordinator.advisory_sessions;
         let mut taken = loop {

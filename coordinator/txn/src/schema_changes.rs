@@ -38,7 +38,6 @@ use schema::write_set::WriteSet;
 pub use self::cleanup::{drop_abandoned, tend_schema_changes};
 use crate::coordinator::{CATALOG_WAIT, Coordinator};
 use crate::databases::OpenDatabase;
-use crate::sequences::SequenceMemory;
 use crate::transaction::{Committed, Transaction};
 
 /// How often a change is proposed again when the catalog changes under it.
@@ -299,9 +298,9 @@ impl SchemaChanges {
 
     /// The changes, ready to be published: the state of the session's own sequences is written into
     /// them.
-    pub fn settled(&self, sequences: &SequenceMemory) -> Vec<Change> {
+    pub fn settled(&self, settle: impl FnOnce(&mut [Change])) -> Vec<Change> {
         let mut made = self.changes.lock().made.clone();
-        sequences.settle(&mut made);
+        settle(&mut made);
         made
     }
 

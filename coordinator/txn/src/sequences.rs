@@ -8,7 +8,7 @@
 //!
 //! A sequence that the session's own, uncommitted changes have made or altered is not known to the
 //! catalog; its values are counted in the session, and [`SequenceMemory::settle`] writes into the
-//! changes where it stands. Other sessions wait meanwhile (`advisory_locks::sequence_locks`). Each
+//! changes where it stands. Other sessions wait meanwhile (`sequence_locks`). Each
 //! generation is counted apart, so ROLLBACK TO finds the earlier one as it was left.
 
 pub mod supply;

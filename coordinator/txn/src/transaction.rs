@@ -5,6 +5,8 @@
 //! that group is replicated. A session's state from BEGIN to COMMIT is
 //! [`crate::transaction_block`].
 
+pub mod moved_rows;
+
 mod admission;
 mod at_owner;
 mod buffer;
@@ -42,7 +44,7 @@ use self::inserted::InsertedRows;
 use self::moves::WrittenPartitions;
 use self::row_watch::RowWatch;
 use crate::coordinator::Coordinator;
-use crate::moved_rows::MovedRows;
+use crate::transaction::moved_rows::MovedRows;
 
 pub use commit::commit_statement;
 pub use moves::is_stale;

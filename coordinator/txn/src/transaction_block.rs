@@ -8,6 +8,8 @@
 //! has failed keeps its work as long as it has a savepoint to go back to; without one the work is
 //! undone at once, so that its locks are free.
 
+pub mod deferred;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,10 +24,10 @@ use schema::isolation::{Isolation, Modes, NewModes, concurrent_change};
 use schema::write_set::WriteSet;
 
 use crate::coordinator::Coordinator;
-use crate::deferred::{Deferred, DeferredMark, Task};
 use crate::exported_snapshots::Exporter;
 use crate::snapshots::Snapshot;
 use crate::transaction::{Committed, Mark, SerializableReads, Transaction, late_refusal};
+use crate::transaction_block::deferred::{Deferred, DeferredMark, Task};
 
 struct Savepoint {
     name: String,

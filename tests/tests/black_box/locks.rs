@@ -4,6 +4,7 @@
 
 mod hot_rows;
 mod sequences;
+mod visibility;
 
 use std::collections::HashSet;
 use std::process::Command;

@@ -26,5 +26,4 @@ mod restarts;
 mod schema_changes;
 mod tls;
 mod upgrade;
-mod visibility;
 mod wire;

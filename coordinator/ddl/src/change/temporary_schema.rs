@@ -1,5 +1,4 @@
-//! Creates the session's temporary schema ([`catalog::state::temporary`]) when the first object
-//! needs it.
+//! Creates the session's temporary schema when the first object needs it.
 //!
 //! Names are looked up there first ([`functions::context::SessionSettings::relation_schemas`]).
 

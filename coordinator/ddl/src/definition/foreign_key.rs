@@ -136,7 +136,7 @@ impl TableBuilder<'_> {
         Ok(key)
     }
 
-    /// Refuses a key that ONLY has given to a partitioned table, for as long as a partition lacks it.
+    /// Refuses a key that ONLY has given to a partitioned table, while a partition lacks it.
     fn refuse_incomplete_key(
         &self,
         parent: &Table,

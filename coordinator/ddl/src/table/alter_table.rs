@@ -14,6 +14,10 @@
 //! So in `ALTER amount TYPE bigint USING amount * 10 ^ digits, DROP digits`, the column `digits`
 //! leaves the catalog before the type changes, and the rewrite still reads it.
 
+pub(super) mod add_column;
+pub(super) mod column_type;
+pub(super) mod using_index;
+
 use std::sync::Arc;
 
 use catalog::objects::Table;
@@ -28,9 +32,8 @@ use crate::table::alter_constraints::NewConstraints;
 use crate::table::alteration::Alteration;
 use crate::table::only::Propagated;
 use crate::table::{
-    add_column, alter_column, alter_constraints, alter_foreign_key, alter_rows, column_type,
-    drop_column, identity, inherits, named_not_null, partitions, storage_hints, typed_tables,
-    using_index,
+    alter_column, alter_constraints, alter_foreign_key, alter_rows, drop_column, identity,
+    inherits, named_not_null, partitions, storage_hints, typed_tables,
 };
 use crate::{rule, trigger};
 

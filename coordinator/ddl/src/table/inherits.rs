@@ -422,8 +422,8 @@ pub(super) fn refuse_different(
     Ok(())
 }
 
-/// 42P17 if a constraint of the table that `on` describes holds for fewer rows than the one with the
-/// same condition that it is to stand for.
+/// 42P17 if a constraint of the table that `on` describes holds for fewer rows than the one with
+/// the same condition that it is to stand for.
 pub(super) fn refuse_weaker_check(
     own: &Check,
     (is_valid, is_enforced): (bool, bool),

@@ -6,6 +6,8 @@
 //! wait. Unique keys that the new partitions cannot check by themselves get global indexes.
 
 pub(crate) mod rearrange;
+pub(crate) mod salting;
+pub(crate) mod split_merge;
 
 use std::sync::Arc;
 

@@ -18,7 +18,7 @@
 //! An INSERT of one row first tries [`new_row`], which needs no tasks. One that is a transaction by
 //! itself does so before it writes, and sends its row with the commit.
 //!
-//! What is deferred waits in the transaction block ([`txn::deferred`]) until the commit or SET
+//! What is deferred waits in the transaction block until the commit or SET
 //! CONSTRAINTS.
 //!
 //! # Why no orphan is missed

@@ -9,9 +9,9 @@ use common::error::Report;
 use schema::isolation::concurrent_change;
 use schema::settings::Settings;
 use schema::settings::scope::SettingsScope;
-use txn::deferred::DeferredMark;
 use txn::pending_notifications::PendingMark;
 use txn::transaction::Mark;
+use txn::transaction_block::deferred::DeferredMark;
 
 use super::attempt::runs_code;
 use crate::cursors::Cursor;

@@ -98,7 +98,8 @@ impl SessionState {
         notifications: Option<Work>,
         version: CatalogVersion,
     ) -> Result<Option<Timestamp>, Report> {
-        let changes = changes.map(|changes| (changes.settled(&self.sequences), changes));
+        let changes =
+            changes.map(|changes| (changes.settled(|made| self.sequences.settle(made)), changes));
         let transaction = self.transaction.take();
         let (coordinator, pid, database) =
             (Arc::clone(&self.coordinator), self.connected.pid, self.connected.database_oid());

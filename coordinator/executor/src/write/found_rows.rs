@@ -5,7 +5,7 @@
 //! between, only their keys must stay in memory: the values from the plan and the old rows from
 //! their owners go to files when the budget has no room for them.
 //!
-//! A row is locked FOR UPDATE if it is deleted or the plan changes one of its unique keys. Otherwise
+//! A row is locked FOR UPDATE if it is deleted or the plan changes a unique key of it. Otherwise
 //! others may go on to reference it, until a trigger or a generated column changes such a key after
 //! all ([`HeldRow::mode`]).
 

@@ -11,7 +11,7 @@ use super::{ATTEMPTS_MAX, PendingStatus, SchemaChanges, concurrent_change};
 
 impl SchemaChanges {
     /// Returns the version that has the announcement, once every coordinator with a lease knows it.
-    pub(crate) async fn announce_sequence(
+    pub async fn announce_sequence(
         &self,
         sequence: Oid,
         awaited: AwaitedUsers,

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use schema::foreign_keys::CompiledKey;
 use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
-use txn::deferred::{Task, What};
+use txn::transaction_block::deferred::{Task, What};
 
 use super::children::{self, RemovedParent};
 use super::parents::{self, ParentKey};

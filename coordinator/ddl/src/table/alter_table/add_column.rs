@@ -37,7 +37,7 @@ enum Filling {
 
 /// Adds a column to the named table and those that inherit from it. The constraints that are
 /// written with it go to `added`.
-pub(super) async fn add(
+pub(in crate::table) async fn add(
     alteration: &mut Alteration,
     session: &mut SessionState,
     tree: &ColumnDefinition,

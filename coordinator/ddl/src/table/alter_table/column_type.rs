@@ -36,7 +36,7 @@ use crate::table::identity;
 use crate::table::only::Propagated;
 
 /// The new type of a column.
-pub(super) struct Conversion {
+pub(in crate::table) struct Conversion {
     /// The named table, and those that inherit the column.
     tables: Vec<Oid>,
     column: String,
@@ -48,7 +48,7 @@ pub(super) struct Conversion {
 }
 
 /// Binds the type changes among the actions, before any action has changed a table.
-pub(super) async fn bind(
+pub(in crate::table) async fn bind(
     alteration: &mut Alteration,
     session: &mut SessionState,
     actions: &[TableAction],
@@ -150,7 +150,7 @@ fn own_value(
 
 /// Gives the columns their new types in the catalog. What reads them is resolved again once all
 /// have changed, because it may compare two of them.
-pub(super) async fn change(
+pub(in crate::table) async fn change(
     alteration: &mut Alteration,
     session: &mut SessionState,
     conversions: Vec<Conversion>,

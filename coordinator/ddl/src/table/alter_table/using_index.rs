@@ -24,7 +24,7 @@ use crate::table::alter_column::set_not_null;
 use crate::table::alter_constraints::refuse_taken_constraint;
 use crate::table::alteration::Alteration;
 
-pub(super) async fn add(
+pub(in crate::table) async fn add(
     alteration: &mut Alteration,
     session: &mut SessionState,
     given: &Constraint,

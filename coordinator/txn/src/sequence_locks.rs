@@ -26,9 +26,8 @@ use parking_lot::{Mutex, Once};
 use rpc::coordinator_api::ActivityState;
 use rpc::locks::{AdvisoryKey, LockMode, LockWait};
 
-use super::{Asked, Scope, SessionLocks};
+use crate::advisory_locks::{Asked, Scope, SessionLocks};
 use crate::coordinator::Coordinator;
-use crate::schema_changes::SchemaChanges;
 
 /// In place of the database in the key of a sequence's lock.
 const NO_DATABASE: Oid = Oid(0);
@@ -50,17 +49,17 @@ fn key_of(sequence: Oid) -> AdvisoryKey {
 
 /// The sessions of a coordinator that have ever used a sequence.
 #[derive(Default)]
-pub(super) struct SequenceUsers(Mutex<HashMap<i32, Weak<SessionLocks>>>);
+pub(crate) struct SequenceUsers(Mutex<HashMap<i32, Weak<SessionLocks>>>);
 
 impl SequenceUsers {
-    pub(super) fn remove(&self, session: i32) {
+    pub(crate) fn remove(&self, session: i32) {
         self.0.lock().remove(&session);
     }
 }
 
 /// The sequences that a session's open transaction has used.
 #[derive(Default)]
-pub(super) struct SequenceUses {
+pub(crate) struct SequenceUses {
     /// Each with the start of the statement that has used it first.
     used: Mutex<HashMap<Oid, Option<i64>>>,
     /// Enters the session into the [`SequenceUsers`].
@@ -71,7 +70,7 @@ pub(super) struct SequenceUses {
 
 impl SequenceUses {
     /// The transaction has ended. Afterwards nobody takes a lock for it.
-    pub(super) async fn end(&self) {
+    pub(crate) async fn end(&self) {
         let was_used = self.used.lock().drain().count() > 0;
         if was_used {
             drop(self.locking.lock().await);
@@ -105,19 +104,18 @@ impl SessionLocks {
     }
 
     /// Keeps all others from a sequence that the transaction is about to change. Returns false if
-    /// it has done so before.
+    /// it has done so before. `announce` lists the sequence as locked in the catalog.
     pub async fn lock_sequence(
         &self,
-        changes: &SchemaChanges,
+        announce: impl Future<Output = Result<common::ids::CatalogVersion, Report>>,
         sequence: Oid,
-        awaited: AwaitedUsers,
         wait: LockWait,
     ) -> Result<bool, Report> {
         if self.holds(key_of(sequence), CHANGE.mode) {
             return Ok(false);
         }
         let coordinator = &self.coordinator;
-        let version = changes.announce_sequence(sequence, awaited).await?;
+        let version = announce.await?;
         let others =
             coordinator.ask_others(|other| async move { other.sessions_at(version).await });
         futures::future::join(others, coordinator.lock_for_sequence_users()).await;

@@ -17,7 +17,7 @@ use crate::slots::{Shape, Slot};
 impl Interpreter<'_> {
     /// Gives the variables the present definitions of their types, if these may have changed.
     #[inline]
-    pub(super) fn renew_rows(&mut self) {
+    pub(crate) fn renew_rows(&mut self) {
         let generation = self.expressions.generation();
         if std::mem::replace(&mut self.rows_generation, generation) != generation {
             self.slots.iter_mut().for_each(|slot| renew(slot, self.session));
@@ -25,7 +25,7 @@ impl Interpreter<'_> {
     }
 
     /// What a variable is declared to hold, by the present definition of its type.
-    pub(super) fn declared_shape(&self, variable: VariableId) -> Shape {
+    pub(crate) fn declared_shape(&self, variable: VariableId) -> Shape {
         match self.instance.declared[variable.0].shape {
             Shape::Row(Some(row)) => Shape::Row(Some(newer(row, self.session).unwrap_or(row))),
             Shape::Value(ty) => Shape::Value(current_type(ty, self.session)),
@@ -36,7 +36,7 @@ impl Interpreter<'_> {
 
 /// Whether a query's column is one of the row type's own table that was dropped after the query had
 /// begun.
-pub(super) fn is_dropped(column: &OutputColumn, row: &RowDefinition) -> bool {
+pub(crate) fn is_dropped(column: &OutputColumn, row: &RowDefinition) -> bool {
     column.origin.is_some_and(|(table, attnum)| {
         let attribute = usize::try_from(attnum - 1).ok().and_then(|at| row.attributes.get(at));
         relation_of_row_type(row.oid) == Some(table) && attribute.is_some_and(|it| it.dropped)
