@@ -17,11 +17,11 @@
 //! | `storage_changes` | what old snapshots read of a table that has got another key space |
 //! | `outdated_writers` | which writers must bind their statements again after a commit |
 //! | [`rebalancing`] | plans, and the partitions that are moving or have moved |
-//! | `placements` | which nodes and groups suit a placement, and the layout that a table has |
+//! | `lookups::placements` | which nodes and groups suit a placement, and the layout that a table has |
 //! | [`streams`] | slots, the members of the change stream, and which tables are captured |
 //! | `backups` | the holds of backups, and a restore in progress |
 //! | [`databases`], `renumbering` | creating, copying and dropping databases |
-//! | `roles`, `policies`, `statistics`, `temporary` | changes and lookups for these kinds of object |
+//! | `roles`, `policies`, `statistics`, `lookups::temporary` | changes and lookups for these kinds of object |
 //!
 //! Derived data and projections are updated from the difference to the previous state. The same
 //! difference is what is stored and sent ([`delta`]).

@@ -4,10 +4,11 @@
 //! - [`coordinator`]: what all sessions of a node share. Start here. [`peers`] reaches the other
 //!   coordinators, and [`databases`] tracks who is connected where.
 //! - [`transaction`]: the work at the groups under one id, and its commit. [`transaction_block`]:
-//!   BEGIN … COMMIT and savepoints. [`deferred`]: checks and triggers that wait for the commit.
+//!   BEGIN … COMMIT and savepoints. [`transaction_block::deferred`]: checks and triggers that
+//!   wait for the commit.
 //!   [`commit_phase`]: when a statement cannot be cancelled. [`keep_alive`]: heartbeats to
-//!   participants. `ids`: of transactions and rows, taken in runs. [`moved_rows`]: where the rows
-//!   of cursors have gone.
+//!   participants. `ids`: of transactions and rows, taken in runs. [`transaction::moved_rows`]:
+//!   where the rows of cursors have gone.
 //! - [`snapshots`], [`exported_snapshots`] and [`transaction_numbers`]: the snapshots in use,
 //!   `pg_export_snapshot`, and `pg_xact_status`.
 //! - [`replicas`]: who leads each group, and how far its copies are. `stale_reads`: a snapshot that
@@ -15,7 +16,8 @@
 //! - [`schema_changes`]: DDL inside a transaction. [`schema_lease`]: when it holds on all nodes.
 //! - [`maintenance`]: load, statistics, checks of indexes, and backups. [`row_cache`]: rows for
 //!   stale reads.
-//! - [`advisory_locks`] and [`sequences`].
+//! - [`advisory_locks`] and [`sequences`]. `sequence_locks`: the advisory locks that keep a change
+//!   of a sequence and its users apart.
 //! - `notifications`, [`pending_notifications`] and `notification_outbox`: LISTEN and NOTIFY.
 //!
 //! Invariants:
