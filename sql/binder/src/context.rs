@@ -13,7 +13,7 @@ use functions::routines::Routine;
 use syntax::ast;
 use syntax::variables::Names;
 use tree::stored::Decoded;
-use tree::{Column, Expr, Item, ItemId, Node, Query};
+use tree::{CastKind, Column, Expr, Item, ItemId, Kind, Node, Query};
 
 use crate::error::{BindError, Result};
 use crate::positions::at_beginning;
@@ -122,6 +122,11 @@ impl<'a> Binder<'a> {
         if let Some(ty) = wanted {
             self.decide(&mut value, ty.without_alias())
                 .map_err(|error| at_beginning(expr, error))?;
+            // The cast ties the entries of a row constructor to the fields that the type has now.
+            let is_named = !ty.is_array && ty.row_definition().is_some_and(|it| !it.is_anonymous());
+            if is_named && matches!(value.kind, Kind::Row(_)) {
+                value = value.cast(ty.without_alias(), CastKind::Assignment);
+            }
         }
         Ok(value)
     }

@@ -9,6 +9,7 @@
 //! | the oid of a user's object | the first user oid plus its position in `StoredTree::objects` |
 //! | a user-defined or anonymous type | `unknown`, whose modifier is a position in `Body::types` |
 //! | a constant of a composite type | the array of its fields |
+//! | a row constructor of a composite type | its entries; `Body::fields` has their positions |
 //! | a column of an expression's row | its position in `StoredTree::columns`, from 1 |
 //! | the types that an item takes from a relation | `unknown`: the binder looks them up |
 //!

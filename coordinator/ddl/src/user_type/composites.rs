@@ -8,11 +8,10 @@ use common::composites::{Attribute, RowDefinition, RowType};
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use common::types::SqlType;
 use common::user_types::{UserType, UserTypeKind};
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use syntax::ast::{Ident, ObjectName, TypeName, TypedColumn};
+use syntax::ast::{Ident, ObjectName, TypedColumn};
 use syntax::statement::user_type::AttributeChange;
 use syntax::table::action::TableAction;
 use syntax::table::create::ColumnDefinition;
@@ -40,10 +39,7 @@ pub(super) async fn create(
         let (schema, name) = context.new_type_name(name)?;
         let mut attributes: Vec<Attribute> = Vec::with_capacity(columns.len());
         for column in columns {
-            add(&context, &mut attributes, &column.name, &column.ty, None)?;
-            if let (Some(name), Some(added)) = (&column.collation, attributes.last_mut()) {
-                added.collation = column_collation(name, added.ty, &context.settings)?;
-            }
+            add(&context, &mut attributes, column, None)?;
         }
         let mut ids = Ids::take(session, 2).await?;
         let (oid, array_oid) = (ids.oid()?, ids.oid()?);
@@ -99,8 +95,8 @@ pub(crate) async fn alter(
         let mut in_order: Vec<&(AttributeChange, bool)> = changes.iter().collect();
         in_order.sort_by_key(|(change, _)| match change {
             AttributeChange::Drop { .. } => 0,
-            AttributeChange::SetType { .. } => 1,
-            AttributeChange::Add { .. } | AttributeChange::Rename { .. } => 2,
+            AttributeChange::SetType(_) => 1,
+            AttributeChange::Add(_) | AttributeChange::Rename { .. } => 2,
         });
         for (change, cascade) in in_order {
             if !cascade && !typed.is_empty() {
@@ -132,12 +128,12 @@ pub(crate) async fn alter(
 /// What ALTER TABLE says for the same.
 fn of_table(change: &AttributeChange) -> TableAction {
     match change.clone() {
-        AttributeChange::SetType { name, ty } => {
-            TableAction::SetType { column: name, ty, collation: None, using: None }
+        AttributeChange::SetType(TypedColumn { name, ty, collation }) => {
+            TableAction::SetType { column: name, ty, collation, using: None }
         }
-        AttributeChange::Add { name, ty } => TableAction::AddColumn {
+        AttributeChange::Add(TypedColumn { name, ty, collation }) => TableAction::AddColumn {
             if_not_exists: false,
-            column: Box::new(ColumnDefinition { ty: Some(ty), ..name.into() }),
+            column: Box::new(ColumnDefinition { ty: Some(ty), collation, ..name.into() }),
         },
         AttributeChange::Drop { name, .. } => {
             TableAction::DropColumn { column: name, if_exists: true, cascade: false }
@@ -161,8 +157,8 @@ fn apply(
         )
     };
     match change {
-        AttributeChange::Add { name, ty: data_type } => {
-            return add(context, &mut definition.attributes, name, data_type, Some(ty));
+        AttributeChange::Add(column) => {
+            return add(context, &mut definition.attributes, column, Some(ty));
         }
         AttributeChange::Drop { name, if_exists } => match position(definition, name) {
             Some(at) => definition.attributes[at].dropped = true,
@@ -175,17 +171,15 @@ fn apply(
             }
             None => return Err(missing(&name.name)),
         },
-        AttributeChange::SetType { name, ty: data_type } => {
-            let at = position(definition, name).ok_or_else(|| missing(&name.name))?;
+        AttributeChange::SetType(new) => {
+            let at = position(definition, &new.name).ok_or_else(|| missing(&new.name.name))?;
             if let Some((table, column)) = context.first_column_of(ty) {
                 let message = format!(
                     "cannot alter type \"{type_name}\" because column \"{table}.{column}\" uses it"
                 );
                 return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
-            let attribute = &mut definition.attributes[at];
-            (attribute.ty, attribute.domain) = attribute_type(context, name, data_type)?;
-            attribute.collation = attribute.ty.domain_collation();
+            definition.attributes[at] = attribute(context, new)?;
         }
         AttributeChange::Rename { name, to } => {
             let at = position(definition, name).ok_or_else(|| {
@@ -219,15 +213,13 @@ fn taken(name: &str, of: &str) -> Report {
 fn add(
     context: &DdlContext,
     attributes: &mut Vec<Attribute>,
-    name: &Ident,
-    data_type: &TypeName,
+    column: &TypedColumn,
     to: Option<&UserType>,
 ) -> Result<(), Report> {
-    let (ty, domain) = attribute_type(context, name, data_type)?;
-    let name = name.name.clone();
-    if attributes.iter().any(|other| !other.dropped && other.name == name) {
+    let (added, name) = (attribute(context, column)?, &column.name.name);
+    if attributes.iter().any(|other| !other.dropped && other.name == *name) {
         return Err(match to {
-            Some(of) => taken(&name, &of.name),
+            Some(of) => taken(name, &of.name),
             None => Report::new(
                 SqlState::DUPLICATE_COLUMN,
                 format!("column \"{name}\" specified more than once"),
@@ -240,24 +232,17 @@ fn add(
             format!("tables can have at most {ATTRIBUTES_MAX} columns"),
         ));
     }
-    attributes.push(Attribute {
-        name,
-        ty,
-        domain,
-        dropped: false,
-        collation: ty.domain_collation(),
-    });
+    attributes.push(added);
     Ok(())
 }
 
-/// The type of a column, and the domain that it is of.
-fn attribute_type(
-    context: &DdlContext,
-    name: &Ident,
-    data_type: &TypeName,
-) -> Result<(SqlType, Option<Oid>), Report> {
-    let named = named_type(data_type, &context.settings).map_err(|error| error.report())?;
-    draft::refuse_pseudo_type(&name.name, named.ty)?;
-
-    Ok((named.ty, named.domain_oid()))
+fn attribute(context: &DdlContext, column: &TypedColumn) -> Result<Attribute, Report> {
+    let named = named_type(&column.ty, &context.settings).map_err(|error| error.report())?;
+    let (name, ty) = (column.name.name.clone(), named.ty);
+    draft::refuse_pseudo_type(&name, ty)?;
+    let collation = match &column.collation {
+        Some(collation) => column_collation(collation, ty, &context.settings)?,
+        None => ty.domain_collation(),
+    };
+    Ok(Attribute { name, ty, domain: named.domain_oid(), dropped: false, collation })
 }

@@ -1,6 +1,6 @@
 //! CREATE and ALTER of types, domains and collations.
 
-use crate::ast::{Ident, ObjectName, TypeName, TypedColumn};
+use crate::ast::{Ident, ObjectName, TypedColumn};
 use crate::clause::options::{Parameter, parameters};
 use crate::parser::{Parsed, Parser};
 use crate::statement::role::{OwnedObject, change_owner};
@@ -73,9 +73,9 @@ pub enum CollationDefinition {
 /// A change of a type's columns.
 #[derive(Clone, PartialEq, Debug)]
 pub enum AttributeChange {
-    Add { name: Ident, ty: TypeName },
+    Add(TypedColumn),
     Drop { name: Ident, if_exists: bool },
-    SetType { name: Ident, ty: TypeName },
+    SetType(TypedColumn),
     Rename { name: Ident, to: Ident },
 }
 
@@ -160,16 +160,17 @@ fn attribute_change(parser: &mut Parser<'_>) -> Parsed<AttributeChange> {
     let verb = parser.one_of(&verbs.map(|verb| (verb, verb)))?;
     let if_exists = verb == "drop attribute" && parser.take("if exists");
     let name = parser.name()?;
-    let data_type = |parser: &mut Parser<'_>| {
+    let typed = |parser: &mut Parser<'_>, name: Ident| {
         let ty = parser.type_name()?;
-        parser.after("collate", Parser::qualified_name).map(|_| ty)
+        let collation = parser.after("collate", Parser::qualified_name);
+        collation.map(|collation| TypedColumn { name, ty, collation })
     };
     Ok(match verb {
-        "add attribute" => AttributeChange::Add { name, ty: data_type(parser)? },
+        "add attribute" => AttributeChange::Add(typed(parser, name)?),
         "drop attribute" => AttributeChange::Drop { name, if_exists },
         "alter attribute" => {
             parser.one_of(&[("type", ()), ("set data type", ())])?;
-            AttributeChange::SetType { name, ty: data_type(parser)? }
+            AttributeChange::SetType(typed(parser, name)?)
         }
         _ => {
             parser.expect("to")?;

@@ -1,5 +1,7 @@
 //! From the stored form to a tree with today's definitions of its types.
 
+use std::collections::BTreeMap;
+
 use common::composites::{RowDefinition, RowType, encode_record};
 use common::datum::Datum;
 use common::definitions::StoredTree;
@@ -10,7 +12,7 @@ use common::types::{Scalar, SqlType};
 use common::user_types::UserTypes;
 use serde::Deserialize;
 
-use super::format::{Base, Body, StoredType};
+use super::format::{Base, Body, StoredType, named_row};
 use crate::change::Changer;
 use crate::expr::{Expr, Kind};
 use crate::query::Query;
@@ -35,17 +37,19 @@ pub fn decode(stored: &StoredTree, known: &UserTypes) -> Result<Decoded<Expr>, R
     let mut reader = rmp_serde::Deserializer::from_read_ref(&stored.body[..]);
     // The parser has limited the height.
     reader.set_max_depth(u16::MAX.into());
-    let Body { mut root, types, collations } = Body::deserialize(&mut reader).map_err(|error| {
-        Report::new(
-            SqlState::DATA_CORRUPTED,
-            format!("a stored definition cannot be read: {error}"),
-        )
-    })?;
+    let Body { mut root, types, collations, fields } =
+        Body::deserialize(&mut reader).map_err(|error| {
+            Report::new(
+                SqlState::DATA_CORRUPTED,
+                format!("a stored definition cannot be read: {error}"),
+            )
+        })?;
     let mut decoder = Decoder {
         objects: &stored.objects,
         known,
         types: Vec::new(),
         collations,
+        fields,
         queries: 0,
         defect: None,
     };
@@ -65,6 +69,7 @@ struct Decoder<'a> {
     known: &'a UserTypes,
     types: Vec<SqlType>,
     collations: Vec<(u32, Oid)>,
+    fields: Vec<(Oid, Vec<usize>)>,
     queries: u64,
     defect: Option<Report>,
 }
@@ -100,6 +105,29 @@ impl Decoder<'_> {
         Some(SqlType { scalar, is_array, typmod, alias })
     }
 
+    /// Gives a row constructor one entry for each field that its type has today. Those of dropped
+    /// fields go, and those of added fields are NULL.
+    fn align(&self, value: &mut Expr, ty: SqlType) {
+        let (Kind::Row(entries), Some(row)) = (&mut value.kind, named_row(ty)) else { return };
+        let row = row.definition();
+        let noted = self.fields.iter().find(|(object, _)| self.object(*object) == row.oid);
+        let positions: Vec<usize> = match noted {
+            Some((_, positions)) => positions.clone(),
+            None if entries.len() > row.visible().count() => (0..entries.len()).collect(),
+            None => row.visible().map(|(at, _)| at).collect(),
+        };
+        let mut given: BTreeMap<usize, Expr> =
+            positions.into_iter().zip(entries.drain(..)).collect();
+        for (at, field) in row.visible() {
+            let null = || Expr::constant(Datum::Null, field.ty.without_alias());
+            let mut entry = given.remove(&at).unwrap_or_else(null);
+            self.align(&mut entry, field.ty);
+            entries.push(entry);
+        }
+        let numbered = (1..).zip(&*entries).map(|(at, entry)| (format!("f{at}"), entry.ty));
+        value.ty = Scalar::Row(RowType::intern(RowDefinition::anonymous(numbered))).into();
+    }
+
     /// `None` if it is no value of the type any more.
     fn constant(&self, value: &Datum, ty: SqlType) -> Option<Datum> {
         Some(match (value, ty.scalar) {
@@ -133,6 +161,7 @@ impl Changer for Decoder<'_> {
                     Datum::Null
                 });
             }
+            Kind::Cast(value, _) => self.align(value, expr.ty),
             Kind::Field(row, at) => {
                 let field = row.ty.row_definition().and_then(|row| row.attributes.get(*at));
                 if field.is_some_and(|field| field.dropped) {

@@ -9,7 +9,7 @@ use common::error::{Report, SqlError};
 use common::ids::{FIRST_USER_OID, Oid};
 use common::types::{Scalar, SqlType};
 
-use super::format::{Base, Body, StoredType};
+use super::format::{Base, Body, StoredType, named_row};
 use crate::change::Changer;
 use crate::expr::{Expr, Kind};
 use crate::query::{Column, Item, Query, RelationRef, Source, SourceKind};
@@ -18,9 +18,10 @@ use crate::query::{Column, Item, Query, RelationRef, Source, SourceKind};
 pub fn encode(mut root: Expr, rows: &[Arc<Item>]) -> Result<Stored, Report> {
     let mut encoder = Encoder { rows, ..Encoder::default() };
     encoder.expr(&mut root);
-    let Encoder { objects, named, classes, columns, types, collations, error, .. } = encoder;
+    let Encoder { objects, named, classes, columns, types, collations, fields, error, .. } =
+        encoder;
     error.map_or(Ok(()), Err)?;
-    let body = rmp_serde::to_vec_named(&Body { root, types, collations });
+    let body = rmp_serde::to_vec_named(&Body { root, types, collations, fields });
     let body = body.map_err(|error| Report::internal(error.to_string()))?.into();
     Ok(Stored::Tree(Arc::new(StoredTree { objects, named, classes, columns, body })))
 }
@@ -39,6 +40,7 @@ struct Encoder<'r> {
     columns: Vec<String>,
     types: Vec<StoredType>,
     collations: Vec<(u32, Oid)>,
+    fields: Vec<(Oid, Vec<usize>)>,
     error: Option<Report>,
 }
 
@@ -70,6 +72,16 @@ impl Encoder<'_> {
     fn note_named(&mut self, oid: Oid) {
         if is_user_defined(oid) {
             add(&mut self.named, oid);
+        }
+    }
+
+    /// Notes the fields that the entries of a row constructor, and of those in it, stand for.
+    fn note_fields(&mut self, value: &Expr, ty: SqlType) {
+        let (Kind::Row(entries), Some(row)) = (&value.kind, named_row(ty)) else { return };
+        let object = self.object(row.definition().oid);
+        add(&mut self.fields, (object, row.definition().visible().map(|(at, _)| at).collect()));
+        for (entry, (_, field)) in entries.iter().zip(row.definition().visible()) {
+            self.note_fields(entry, field.ty);
         }
     }
 
@@ -112,7 +124,11 @@ impl Changer for Encoder<'_> {
                     Err(error) => self.error = Some(error),
                 }
             }
-            Kind::Cast(..) | Kind::Array(_) => self.note_named(expr.ty.oid()),
+            Kind::Cast(value, _) => {
+                self.note_named(expr.ty.oid());
+                self.note_fields(value, expr.ty);
+            }
+            Kind::Array(_) => self.note_named(expr.ty.oid()),
             Kind::Column(column) => {
                 if let Some(row) = row_of(column.item)
                     && let Some(at) = row.position(column.number)
