@@ -6,7 +6,7 @@
 //!
 //! 1. [`before_statement`];
 //! 2. for each row, before it is checked and written: the triggers of [`before_row`], which may
-//!    change it or leave it out;
+//!    change it or leave it out. Once it is written: the conditions of those of [`after_row`];
 //! 3. what foreign keys demand. Their actions go through the first two steps too, and each level of
 //!    a cascade is a [`Round`];
 //! 4. [`after_statement`]: for each round the triggers AFTER its rows, as the [`RowEvent`]s record
@@ -15,11 +15,12 @@
 //! `session_replication_role` and ENABLE [REPLICA | ALWAYS] decide which triggers fire at all
 //! ([`Trigger::is_active`]).
 
+pub(crate) mod after_row;
 pub(crate) mod before_row;
 pub mod firing;
 pub mod schema_events;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use catalog::objects::View;
@@ -32,9 +33,7 @@ use functions::context::SessionSettings;
 use schema::schema_view::SchemaView;
 use schema::target_table::{self, TargetTable, watchers};
 use schema::write_set::RowEvent;
-use txn::transaction_block::deferred::{Task, What};
 
-use crate::constraints::unique_keys;
 use crate::routine_calls::function_call::FunctionCall;
 use crate::session::SessionState;
 use crate::session::statement_state::Assigned;
@@ -178,7 +177,7 @@ pub(crate) async fn after_statement(
     let (own, mut rounds) = (session.statement.assigned.clone(), rounds.into_iter());
     let mut all_assigned = Assigned::new();
     while let Some(Round { mut written, assigned, events, .. }) = rounds.next() {
-        after_rows(session, events).await?;
+        after_row::fire_all(session, events).await?;
         written.retain(|written| !rounds.as_slice().iter().any(|later| later.has(written)));
         for (table, columns) in assigned {
             all_assigned.entry(table).or_default().extend(columns);
@@ -425,61 +424,6 @@ pub(crate) fn after_row_events(
     Ok(out)
 }
 
-/// Runs the triggers FOR EACH ROW after the changes; those of constraints that are deferred wait
-/// for the end of the transaction.
-async fn after_rows(session: &mut SessionState, events: Vec<RowEvent>) -> Result<(), Report> {
-    let (mut deferred, mut of_keys) = (Vec::new(), KeyChecks::new());
-    for event in events {
-        let Some(target) =
-            session.view().target_table(event.table, &session.expression_settings())?
-        else {
-            continue;
-        };
-        for trigger in
-            target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_after())
-        {
-            // Whether a deferred trigger fires is decided now.
-            if !session.settings.activates(trigger) {
-                continue;
-            }
-            if trigger
-                .constraint
-                .is_some_and(|timing| session.transaction.defers_trigger(trigger.oid, timing))
-            {
-                if !trigger.is_of_key()
-                    && !after_row(session, &target, trigger, &event, FiringStage::Condition).await?
-                {
-                    continue;
-                }
-                session.settings.roles().refuse_restricted("fire deferred trigger")?;
-                let what = What::Fires(Box::new(event.clone()));
-                deferred.push(Task {
-                    constraint: trigger.oid,
-                    child: event.table,
-                    number: 0,
-                    what,
-                });
-            } else if trigger.is_of_key() {
-                of_keys.entry((event.table, trigger.oid)).or_default().push(event.clone());
-            } else {
-                after_row(session, &target, trigger, &event, FiringStage::Whole).await?;
-            }
-        }
-    }
-    check_keys(session, of_keys).await?;
-    session.transaction.defer(deferred)
-}
-
-/// Rows to look at for a deferrable key: of a table, by the constraint.
-type KeyChecks = BTreeMap<(Oid, Oid), Vec<RowEvent>>;
-
-async fn check_keys(session: &mut SessionState, checks: KeyChecks) -> Result<(), Report> {
-    for ((table, constraint), rows) in checks {
-        unique_keys::check(session, table, constraint, &rows).await?;
-    }
-    Ok(())
-}
-
 /// Keeps the rows that triggers read as tables, with those of tables that inherit.
 fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), Report> {
     let view = session.view();
@@ -492,7 +436,8 @@ fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), R
         let own = Some(Arc::clone(&target.table))
             .filter(|table| table.triggers.iter().any(Trigger::has_transition_tables));
         for table in own.into_iter().chain(watchers(view.state(), &target.table)) {
-            let operation = if is_move { Event::Update } else { event_of(event) }.operation();
+            let operation =
+                if is_move { Event::Update } else { event_of(versions(event)) }.operation();
             let position =
                 |name: &str| target.table.visible_columns().position(|column| column.name == name);
             let positions: Vec<usize> =
@@ -510,71 +455,20 @@ fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), R
     Ok(())
 }
 
-/// Runs the triggers that have waited.
-pub(crate) async fn after_deferred(
-    session: &mut SessionState,
-    tasks: &[Task],
-) -> Result<(), Report> {
-    let mut of_keys = KeyChecks::new();
-    for task in tasks {
-        let What::Fires(event) = &task.what else { continue };
-        let Some(target) =
-            session.view().target_table(task.child, &session.expression_settings())?
-        else {
-            continue;
-        };
-        match target.table.triggers.iter().find(|trigger| trigger.oid == task.constraint) {
-            Some(trigger) if trigger.is_of_key() => {
-                of_keys.entry((task.child, trigger.oid)).or_default().push(RowEvent::clone(event));
-            }
-            Some(trigger) => {
-                after_row(session, &target, trigger, event, FiringStage::Function).await?;
-            }
-            None => {}
-        }
-    }
-    check_keys(session, of_keys).await
-}
-
-fn event_of(event: &RowEvent) -> Event {
-    match (&event.old, &event.new) {
+/// What has happened to a row that was `old`, and is `new`.
+fn event_of((old, new): Versions<'_>) -> Event {
+    match (old, new) {
         (None, _) => Event::Insert,
         (Some(_), Some(_)) => Event::Update,
         (Some(_), None) => Event::Delete,
     }
 }
 
-/// Fires an AFTER trigger for a row that concerns it. Returns whether that has given a row.
-async fn after_row(
-    session: &mut SessionState,
-    target: &TargetTable,
-    trigger: &Trigger,
-    row: &RowEvent,
-    stage: FiringStage,
-) -> Result<bool, Report> {
-    let event = event_of(row);
-    let rows = row.old.as_deref().zip(row.new.as_deref());
-    if !event.concerns(trigger)
-        || stage != FiringStage::Function
-            && event == Event::Update
-            && !is_assigned(session, trigger, row.table, rows)
-    {
-        return Ok(false);
-    }
-    let (old, new) = (
-        row.old.as_ref().map(|row| target.visible_of(row)),
-        row.new.as_ref().map(|row| target.visible_of(row)),
-    );
-    let relation = Relation::of(target);
-    let firing = Firing {
-        trigger,
-        relation,
-        operation: event.operation(),
-        old: old.as_deref(),
-        new: new.as_deref(),
-        stage,
-    };
-    fire(session, &firing).await.map(|row| row.is_some())
+/// A stored row before and after a change.
+type Versions<'a> = (Option<&'a [Datum]>, Option<&'a [Datum]>);
+
+fn versions(event: &RowEvent) -> Versions<'_> {
+    (event.old.as_deref(), event.new.as_deref())
 }
 
 /// Carries out the change of a view's row by its triggers: the row that comes of it; `None`: there

@@ -38,6 +38,7 @@ impl TargetTable {
                 old,
                 new,
                 moved_to: None,
+                due_triggers: None,
             });
         }
     }

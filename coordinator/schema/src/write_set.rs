@@ -193,13 +193,9 @@ impl WriteSet {
         })
     }
 
-    /// Says that the row whose removal was added last lives on in another partition.
-    pub fn note_move(&mut self, table: Oid, key: &Bytes, new: impl FnOnce() -> Vec<Datum>) {
-        if let Some(event) =
-            self.events.last_mut().filter(|event| event.table == table && event.key == key)
-        {
-            event.moved_to = Some(new());
-        }
+    /// The event of the last row that has one.
+    pub fn last_event(&mut self) -> Option<&mut RowEvent> {
+        self.events.last_mut()
     }
 
     /// The rows that foreign keys must know of; they are not given again.
@@ -378,4 +374,7 @@ pub struct RowEvent {
     /// Of a row that an UPDATE has moved to another partition: what it has become, as a stored row
     /// of this table.
     pub moved_to: Option<Vec<Datum>>,
+    /// The AFTER triggers with a condition that are due for it. The point path, which writes one
+    /// row, leaves their conditions to the end of the statement, and has `None`.
+    pub due_triggers: Option<Vec<Oid>>,
 }

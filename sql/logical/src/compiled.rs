@@ -9,7 +9,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::Expr;
 
 use crate::nested::references;
-use crate::relation::{Query, Relation};
+use crate::relation::{Query, Relation, with_stack};
 use crate::slots::{Slots, slot_of};
 use crate::substitution::Substitution;
 
@@ -30,6 +30,8 @@ struct Shared {
     schema: SchemaRef,
     /// The names of its [`Relation::Given`].
     inputs: OnceLock<BTreeSet<String>>,
+    /// See [`LogicalQuery::without_calls`].
+    without_calls: OnceLock<Option<Arc<Self>>>,
 }
 
 impl LogicalQuery {
@@ -38,10 +40,7 @@ impl LogicalQuery {
         let fields =
             types.into_iter().enumerate().map(|(at, ty)| Field::new(at.to_string(), ty, true));
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        Self {
-            shared: Arc::new(Shared { query, slots, schema, inputs: OnceLock::new() }),
-            given: Vec::new(),
-        }
+        Self { shared: Shared::new(query, slots, schema), given: Vec::new() }
     }
 
     pub fn query(&self) -> &Query {
@@ -60,10 +59,27 @@ impl LogicalQuery {
     /// Another query over the same slots and given rows, with outputs of the same types.
     pub fn with_query(&self, query: Query) -> Self {
         let (slots, schema) = (self.slots().clone(), Arc::clone(self.schema()));
-        Self {
-            shared: Arc::new(Shared { query, slots, schema, inputs: OnceLock::new() }),
-            given: self.given.clone(),
-        }
+        Self { shared: Shared::new(query, slots, schema), given: self.given.clone() }
+    }
+
+    /// The same rows with only the columns that identify them, which are the first `count`. `None`
+    /// if a volatile or user-defined function takes part in finding those. It is derived once.
+    pub fn without_calls(&self, count: usize) -> Option<Self> {
+        let derive = || {
+            let outputs = self.query().outputs.get(..count)?.to_vec();
+            let used: Vec<_> = outputs.iter().flat_map(references).filter_map(slot_of).collect();
+            let mut relation = &self.query().relation;
+            while let Relation::Compute { input, values } = relation
+                && values.iter().all(|(slot, _)| !used.contains(slot))
+            {
+                relation = input;
+            }
+            let query = Query { relation: with_stack(|| relation.clone()), outputs };
+            let schema = Arc::new(Schema::new(self.schema().fields()[..count].to_vec()));
+            (!query.is_volatile()).then(|| Shared::new(query, self.slots().clone(), schema))
+        };
+        let shared = self.shared.without_calls.get_or_init(derive).clone()?;
+        Some(Self { shared, given: self.given.clone() })
     }
 
     /// The same after a [`Substitution`].
@@ -120,6 +136,11 @@ impl LogicalQuery {
 }
 
 impl Shared {
+    fn new(query: Query, slots: Slots, schema: SchemaRef) -> Arc<Self> {
+        let (inputs, without_calls) = Default::default();
+        Arc::new(Self { query, slots, schema, inputs, without_calls })
+    }
+
     fn inputs(&self) -> &BTreeSet<String> {
         let name = |it: &Relation| {
             if let Relation::Given { name, .. } = it { Some(name.clone()) } else { None }

@@ -2,7 +2,8 @@
 //!
 //! Rows are locked in one order, of workers, partitions and keys, by every statement: two that
 //! change the same rows wait for each other and are not in a deadlock. The exception is a
-//! [paced](crate::read::source) statement, which locks each row when its plan gives it.
+//! [paced](crate::read::source) statement whose functions choose its rows or their actions. It
+//! locks each row when its plan gives it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -52,7 +52,7 @@ pub struct Firing<'a> {
     pub stage: FiringStage,
 }
 
-/// What a firing runs. A deferred trigger tests its condition long before it calls its function.
+/// What a firing runs. An AFTER trigger tests its condition long before it calls its function.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FiringStage {
     Whole,

@@ -21,6 +21,7 @@ use crate::read::select::statement_context;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::routine_calls::answering;
 use crate::session::SessionState;
+use crate::triggers::after_row::test_conditions;
 use crate::triggers::before_row::insert_row;
 use crate::write::on_conflict::{Touched, Upsert};
 use crate::write::returning::{Outcome, Returned, Returning};
@@ -138,7 +139,8 @@ pub(crate) async fn add_insert(
             target.add_insert(writes, key.clone(), stored)
         })
     })
-    .await
+    .await?;
+    test_conditions(session, target, None, Some(stored), unsent).await
 }
 
 /// The writing half of a statement that adds rows: INSERT and COPY.
@@ -159,7 +161,8 @@ impl RowWriter {
     pub(crate) fn new(session: &mut SessionState, targets: Arc<TargetTree>) -> Self {
         let runs_code = |member: &Member| {
             let mut triggers = member.target.table.triggers.iter();
-            member.target.calls_routines || triggers.any(|it| it.is_row && it.is_before)
+            member.target.calls_routines
+                || triggers.any(|it| it.is_row && (it.is_before || it.condition.is_some()))
         };
         Self {
             unsent: Unsent::new(session, &targets),

@@ -74,7 +74,7 @@ impl Touched {
         self.rows.remove(row);
     }
 
-    fn contains(&self, row: &(Oid, Bytes)) -> bool {
+    pub(crate) fn contains(&self, row: &(Oid, Bytes)) -> bool {
         self.rows.contains(row)
     }
 }
@@ -188,7 +188,6 @@ impl<'a> Proposed<'a> {
         let target = &member.target;
         let arbiter = member.arbiter(upsert.targets.root(), upsert.on_conflict.arbiter)?;
         let update = DoUpdate::new(session, upsert)?;
-        refuse_deferrable(target, arbiter)?;
         if update.is_some() && exclusion::among(&target.table, arbiter).next().is_some() {
             return Err(Report::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -279,6 +278,7 @@ impl<'a> Proposed<'a> {
             return Ok(None);
         };
         self.upsert.checks.complete(session, member, &RowCheckKind::Inserted, &mut row).await?;
+        refuse_deferrable(&member.target, self.arbiter)?;
         let (key, stored) = self.row_ids.stored(session, &member.target, row).await?;
         if let Some(deciding) = &self.deciding {
             let row = (key, stored.as_slice());

@@ -102,6 +102,14 @@ impl Unsent {
         work(&mut self.batch.lock().current.writes)
     }
 
+    /// Works on the event of the last row that has one, which a function may have sent since.
+    pub(crate) fn with_last_event(&self, work: impl FnOnce(&mut RowEvent)) {
+        let batch = &mut *self.batch.lock();
+        if let Some(event) = batch.current.writes.last_event().or(batch.events.last_mut()) {
+            work(event);
+        }
+    }
+
     /// Whether it is time to send them.
     pub(crate) fn is_large(&self) -> bool {
         self.with_writes(|writes| writes.bytes() >= WRITE_SET_BYTES_MAX)

@@ -27,6 +27,7 @@ use crate::read::select::statement_context;
 use crate::result::StatementResult;
 use crate::routine_calls::answering;
 use crate::session::SessionState;
+use crate::triggers::after_row::test_conditions;
 use crate::triggers::before_row::{delete_row, update_row};
 use crate::write::found_rows::{AssignedKeys, FoundRows, HeldRow, RowToChange};
 use crate::write::insert::{Added, RowIds, add_row, finished};
@@ -127,6 +128,9 @@ impl<'a> Change<'a> {
         let values_at = ROW_IDENTITY + self.visible.len();
         let keys = self.assigned.map(|it| AssignedKeys::new(&self.targets, &self.visible, it));
         let mut source = given.source(session, self.source, Some(&types), true).await?;
+        if source.is_paced() {
+            Box::pin(self.lock_ahead(session, given, unsent, touched.as_deref())).await?;
+        }
         let checks = RowChecks::new(session, &self.visible, self.checks, given)?;
         let mut returned = Returned::new(self.returning.as_ref(), given);
         let mut is_done = false;
@@ -157,6 +161,28 @@ impl<'a> Change<'a> {
             }
         }
         returned.finish(session).await
+    }
+
+    /// Locks the rows of a paced plan in the order of all other statements, if its functions only
+    /// compute the new values. Locks in the plan's order would end in deadlocks with those.
+    async fn lock_ahead(
+        &self,
+        session: &mut SessionState,
+        given: &PlanInputs<'_>,
+        unsent: &mut Unsent,
+        touched: Option<&Touched>,
+    ) -> Result<(), Report> {
+        let Some(plan) = self.source.without_calls(ROW_IDENTITY) else { return Ok(()) };
+        let mut source = given.source(session, &plan, Some(&identity_types()), false).await?;
+        let (mut found, mut seen) = (FoundRows::new(Vec::new()), Touched::default());
+        while let Some(part) = source.next(session).await? {
+            found.add(part, ROW_IDENTITY, |_, _, table, key| {
+                let row = (table, key.clone());
+                let is_new = !touched.is_some_and(|it| it.contains(&row)) && seen.insert(row)?;
+                Ok(is_new.then_some(LockMode::ForNoKeyUpdate))
+            })?;
+        }
+        found.lock(session, unsent, &self.targets, self.action()).await.map(drop)
     }
 
     fn action(&self) -> &'static str {
@@ -226,8 +252,11 @@ pub(crate) async fn write_changed(
     if !remove(session, target, &old, unsent).await? {
         return Ok(None);
     }
-    let moved = || target.stored(new.clone(), None);
-    unsent.with_writes(|writes| writes.note_move(target.table.oid, &old.key, moved));
+    unsent.with_last_event(|event| {
+        if event.table == target.table.oid && event.key == old.key {
+            event.moved_to = Some(target.stored(new.clone(), None));
+        }
+    });
     let checks = (checks, &RowCheckKind::Updated);
     Box::pin(add_row(session, targets, checks, &mut RowIds::default(), member.shown(new), unsent))
         .await
@@ -258,6 +287,7 @@ pub(crate) async fn add_new_row(
     if old.mode != LockMode::ForUpdate && target.assigned_keys(0..new.len()).any(differs) {
         unsent.note_rekeyed(target.table.oid, old.key.clone());
     }
+    test_conditions(session, target, Some(old.stored), Some(&stored), unsent).await?;
     checks.check_views(session, member, new).await
 }
 
@@ -281,5 +311,6 @@ pub(crate) async fn remove(
         })
     })
     .await?;
+    test_conditions(session, target, Some(old.stored), None, unsent).await?;
     Ok(true)
 }

@@ -107,7 +107,8 @@ pub(crate) fn run_deferred<'a>(
         let (fired, tasks): (Vec<Task>, Vec<Task>) =
             tasks.into_iter().partition(|task| matches!(task.what, What::Fires(_)));
         if !fired.is_empty() {
-            triggers::after_deferred(session, &fired).await.map_err(stale_map::as_conflict)?;
+            let done = triggers::after_row::fire_deferred(session, &fired).await;
+            done.map_err(stale_map::as_conflict)?;
         }
         stale_map::retrying(session, &mut DeferredChecks(tasks))
             .await
