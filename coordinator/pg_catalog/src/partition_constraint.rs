@@ -146,6 +146,8 @@ fn listed(key: &Key, values: &[Datum]) -> Vec<Expr> {
     let is_one = match values.as_slice() {
         [] => None,
         [only] => Some(key.compared("=", only)),
+        // There is no array of arrays.
+        many if key.ty.is_array => Some(Expr::any(many.iter().map(|it| key.compared("=", it)))),
         many => {
             let array = Kind::Array(many.iter().map(|value| key.constant(value)).collect());
             Some(key.value.clone().is_among(array.into()))

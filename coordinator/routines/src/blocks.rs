@@ -141,6 +141,8 @@ impl Interpreter<'_> {
 /// assertion.
 fn takes(condition: Condition, error: &Report) -> bool {
     match condition {
+        // Where rows lie is not the function's concern: its statement runs again.
+        _ if txn::transaction::is_stale(error) => false,
         Condition::Others => {
             !matches!(error.sqlstate, SqlState::QUERY_CANCELED | SqlState::ASSERT_FAILURE)
         }

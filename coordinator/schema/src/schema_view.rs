@@ -232,9 +232,12 @@ impl SchemaView {
         types.domain_chain(domain).into_iter().find_map(|ty| ty.domain()?.default.clone())
     }
 
-    /// A table's unique constraints, followed by its other unique indexes.
+    /// A table's unique constraints, followed by its other unique indexes. The deferrable ones come
+    /// first: ON CONFLICT takes the first key that fits, and must fail if one of those does.
     fn unique_keys(&self, table: &Table) -> Vec<UniqueKey> {
-        let constraints = table.uniques.iter().map(|u| UniqueKey {
+        let mut uniques: Vec<_> = table.uniques.iter().collect();
+        uniques.sort_by_key(|unique| table.timing_of(unique).is_none());
+        let constraints = uniques.into_iter().map(|u| UniqueKey {
             oid: match u.enforced_by {
                 Enforcement::TableKey => u.oid,
                 Enforcement::Index(index) => index,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use catalog::objects::Table;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use executor::constraints::unique_keys;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::transaction_control::end_implicit;
@@ -82,13 +83,15 @@ pub(crate) fn refuse_in_block(session: &SessionState, command: &str) -> Result<(
 
 /// 55006 for a table that a query of this session is still using, or whose changed rows wait for
 /// a deferred trigger or check.
-pub(crate) fn refuse_pending(
-    session: &SessionState,
+pub(crate) async fn refuse_pending(
+    session: &mut SessionState,
     table: &Table,
     command: &str,
 ) -> Result<(), Report> {
     refuse_in_use(session, table, command)?;
-    if session.transaction.has_deferred_of(table.oid) {
+    let is_pending = |session: &SessionState| session.transaction.has_deferred_of(table.oid);
+    if is_pending(session) && (!unique_keys::hold_now(session, table).await? || is_pending(session))
+    {
         return Err(in_use(table, command, "it has pending trigger events"));
     }
     Ok(())

@@ -124,6 +124,17 @@ impl DdlContext {
         out
     }
 
+    /// What hangs on any of these types, and is no part of one of them.
+    pub(crate) fn dependents_of_all(&self, types: &[Arc<UserType>]) -> Dependents {
+        let mut out = Dependents::default();
+        types.iter().rev().for_each(|ty| self.add_dependents(ty, &[], &mut out));
+        out.found.retain(|(object, _)| match object {
+            Object::Type(of) | Object::Attribute(of, _) => types.iter().all(|it| it.oid != of.oid),
+            _ => true,
+        });
+        out
+    }
+
     fn add_dependents(&self, ty: &UserType, gone: &[Oid], out: &mut Dependents) {
         self.add_those_of(ty.array_oid, &format!("{}[]", described(ty)), gone, out);
         if let Some(multirange) = multirange_of(self, ty) {

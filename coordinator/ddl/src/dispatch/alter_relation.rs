@@ -187,7 +187,7 @@ async fn of_table(
     }
     let renames = |action: &TableAction| matches!(action, TableAction::RenameColumn { .. });
     if !actions.iter().all(renames) {
-        refuse_pending(session, table, "ALTER TABLE")?;
+        refuse_pending(session, table, "ALTER TABLE").await?;
     }
     let mode = if session.schema_changes.is_some() {
         LockMode::AccessExclusive

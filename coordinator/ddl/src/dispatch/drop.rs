@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
@@ -9,6 +10,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use common::user_types::UserType;
 use executor::locks::lock_table::lock_to_drop;
 use executor::result::StatementResult;
 use executor::session::SessionState;
@@ -41,17 +43,18 @@ pub(super) async fn execute(
     let DropObjects { kind, if_exists, names, cascade } = statement;
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
-        let (mut changes, mut gone) = (Vec::new(), Vec::new());
+        let (mut changes, mut gone, mut types) = (Vec::new(), Vec::new(), Vec::new());
         for name in names {
             drop_one(
                 &context,
                 session,
                 (*kind, name),
                 (*if_exists, *cascade),
-                &mut gone,
+                (&mut gone, &mut types),
                 &mut changes,
             )?;
         }
+        changes.extend(type_statements::drop_types(&context, session, &types, *cascade)?);
         add_partitions(&context, &mut gone);
         let heirs = heirs(&context, &gone);
         if !are_locked(session, &context, &gone).await?
@@ -79,20 +82,22 @@ pub(super) async fn execute(
     Err(too_many_attempts())
 }
 
-/// Handles one name of a DROP. A table or view is added to `gone`, because it must be locked first;
-/// the removal of any other object is added to `changes`.
+/// Handles one name of a DROP. A table or view is added to `gone`, because it must be locked first.
+/// A type is added to `types`, which may share dependents. The removal of any other object is added
+/// to `changes`.
 fn drop_one(
     context: &DdlContext,
     session: &mut SessionState,
     (object_type, name): (ObjectType, &ObjectName),
     (if_exists, cascade): (bool, bool),
-    gone: &mut Vec<Oid>,
+    (gone, types): (&mut Vec<Oid>, &mut Vec<Arc<UserType>>),
     changes: &mut Vec<Change>,
 ) -> Result<(), Report> {
     match object_type {
-        ObjectType::Type => drop_type(context, name, (if_exists, cascade), None, session, changes)?,
-        ObjectType::Domain => {
-            drop_type(context, name, (if_exists, cascade), Some("domain"), session, changes)?
+        ObjectType::Type | ObjectType::Domain => {
+            let is_domain = matches!(object_type, ObjectType::Domain);
+            let found = found_type(context, name, is_domain, if_exists, session)?;
+            types.extend(found.filter(|new| types.iter().all(|known| known.oid != new.oid)));
         }
         ObjectType::Relation(ObjectKind::Sequence) => {
             sequence(context, name, if_exists, cascade, session, changes)?
@@ -142,7 +147,7 @@ async fn are_locked(
     gone: &[Oid],
 ) -> Result<bool, Report> {
     for table in gone.iter().filter_map(|oid| context.state.table(*oid)) {
-        refuse_pending(session, &table, "DROP TABLE")?;
+        refuse_pending(session, &table, "DROP TABLE").await?;
         if !session.schema_changes.as_ref().is_some_and(|changes| changes.has_made(&table)) {
             lock_to_drop(session, table.oid).await?;
         }
@@ -225,33 +230,32 @@ fn used_sequences(
     Ok(())
 }
 
-/// DROP TYPE, or DROP DOMAIN, which wants a domain.
-fn drop_type(
+/// The type that DROP TYPE or DROP DOMAIN names.
+fn found_type(
     context: &DdlContext,
     name: &ObjectName,
-    (if_exists, cascade): (bool, bool),
-    kind: Option<&str>,
+    is_domain: bool,
+    if_exists: bool,
     session: &mut SessionState,
-    changes: &mut Vec<Change>,
-) -> Result<(), Report> {
+) -> Result<Option<Arc<UserType>>, Report> {
     match context.user_type(name)? {
-        Some(ty) if kind.is_some() && ty.domain().is_none() => {
-            return Err(Report::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("\"{}\" is not a domain", name.dotted()),
-            ));
+        Some(ty) if is_domain && ty.domain().is_none() => Err(Report::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("\"{}\" is not a domain", name.dotted()),
+        )),
+        Some(ty) => Ok(Some(ty)),
+        None if if_exists => {
+            session.notices.push(skipped_object("type", &name.dotted()));
+            Ok(None)
         }
-        Some(ty) => changes.extend(type_statements::drop_type(context, session, &ty, cascade)?),
-        None if if_exists => session.notices.push(skipped_object("type", &name.dotted())),
         None => {
             let own = built_in_objects::own_type(name).and_then(SqlType::from_oid);
-            return Err(own.map_or_else(
+            Err(own.map_or_else(
                 || missing_type(name),
                 |ty| built_in_objects::required(&format!("type {}", ty.plain_name())),
-            ));
+            ))
         }
     }
-    Ok(())
 }
 
 fn sequence(

@@ -40,12 +40,7 @@ pub(super) async fn add(
         let mut ids = Ids::take(session, 1).await?;
         let context = DdlContext::of(session);
         let check = TableBuilder::of(&context, &table, &mut ids).check(&table, draft)?;
-        if check.no_inherit && table.is_declaratively_partitioned() {
-            let name = &table.name;
-            let message =
-                format!("cannot add NO INHERIT constraint to partitioned table \"{name}\"");
-            return Err(invalid(message));
-        }
+        refuse_no_inherit(&table, &check)?;
         redefine(session, oid, |table, _| {
             table.checks.push(check.clone());
             Ok(Vec::new())
@@ -92,6 +87,15 @@ async fn merge(
         (false, false) => check.inheritance.is_inherited_only = false,
     })
     .await
+}
+
+/// 42P16 for a check that would hold for no row: a partitioned table has none of its own.
+pub(super) fn refuse_no_inherit(table: &Table, check: &Check) -> Result<(), Report> {
+    if !check.no_inherit || !table.is_declaratively_partitioned() {
+        return Ok(());
+    }
+    let name = &table.name;
+    Err(invalid(format!("cannot add NO INHERIT constraint to partitioned table \"{name}\"")))
 }
 
 /// Drops a constraint from the named table, and from the tables that have it from there alone.

@@ -78,7 +78,7 @@ impl Alteration {
             return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         if !self.only_renames {
-            refuse_pending(session, &table, "ALTER TABLE")?;
+            refuse_pending(session, &table, "ALTER TABLE").await?;
         }
         self.plans.insert(oid, TablePlan::new(Arc::clone(&table)));
         Ok(table)

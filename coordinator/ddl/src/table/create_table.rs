@@ -37,7 +37,7 @@ use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::is_name_taken;
 use crate::lookup::relations::missing_relation;
-use crate::table::{inherits, partition_bounds, partitions, storage_hints};
+use crate::table::{alter_check, inherits, partition_bounds, partitions, storage_hints};
 
 pub(crate) async fn execute(
     session: &mut SessionState,
@@ -150,6 +150,7 @@ async fn define(
             create.persistence == Persistence::Unlogged && context.state.all_speak(6);
         table.partition_key =
             partition_key(declared.as_ref(), &options, &table, &context.settings)?;
+        table.checks.iter().try_for_each(|check| alter_check::refuse_no_inherit(&table, check))?;
         let of_parent = ancestry.settle(&context, &mut table, &mut ids)?;
         let query = materialized.as_ref().map(|(query, _)| stored_query(session, &context, query));
         table.materialized =

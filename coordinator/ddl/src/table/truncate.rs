@@ -63,7 +63,7 @@ async fn lock_all(session: &mut SessionState, truncate: &Truncate) -> Result<(),
     let tables = |session: &SessionState| truncated_tables(&DdlContext::of(session), truncate);
     let before = tables(session)?.0;
     for table in &before {
-        refuse_pending(session, table, "TRUNCATE")?;
+        refuse_pending(session, table, "TRUNCATE").await?;
         locked(session, table.oid).await?;
     }
     let now = tables(session)?.0;

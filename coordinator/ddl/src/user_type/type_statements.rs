@@ -61,30 +61,25 @@ pub(crate) async fn execute(
     }
 }
 
-/// The changes that drop a type; 2BP01 when something is of it, unless that goes too.
-pub(crate) fn drop_type(
+/// The changes that drop the types of one statement. They may depend on each other.
+pub(crate) fn drop_types(
     context: &DdlContext,
     session: &mut SessionState,
-    ty: &UserType,
+    types: &[Arc<UserType>],
     cascade: bool,
 ) -> Result<Vec<Change>, Report> {
-    if context.state.user_type(ty.oid).is_none() {
-        let message = format!("cannot drop type {} because table {} requires it", ty.name, ty.name);
-        return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-            .with_hint(format!("You can drop table {} instead.", ty.name)));
+    if types.is_empty() {
+        return Ok(Vec::new());
     }
-    if let Some(range) = range_of(context, ty) {
-        let message =
-            format!("cannot drop type {} because type {} requires it", ty.name, range.name);
-        return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-            .with_hint(format!("You can drop type {} instead.", range.name)));
-    }
-    let dependents = context.dependents(ty, &[]);
+    types.iter().try_for_each(|ty| refuse_required(context, ty))?;
+    let dependents = context.dependents_of_all(types);
     let mut changes = Vec::new();
     if !dependents.is_empty() {
         if !cascade {
-            let message =
-                format!("cannot drop type {} because other objects depend on it", ty.name);
+            let message = match types {
+                [ty] => format!("cannot drop type {} because other objects depend on it", ty.name),
+                _ => "cannot drop desired object(s) because other objects depend on them".into(),
+            };
             return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                 .with_detail(dependents.lines().join("\n"))
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
@@ -92,10 +87,24 @@ pub(crate) fn drop_type(
         session.notices.push(cascades_to(&dependents.names()));
         changes = dependents.dropped(context)?;
     }
-    changes.extend(dropped_with(context, ty));
-    changes.push(Change::DropType(ty.oid));
+    for ty in types {
+        changes.extend(dropped_with(context, ty));
+        changes.push(Change::DropType(ty.oid));
+    }
     changes.extend(orphaned_casts(context, &changes));
     Ok(changes)
+}
+
+/// 2BP01 for the row type of a table, and for the multiranges of a range type.
+fn refuse_required(context: &DdlContext, ty: &UserType) -> Result<(), Report> {
+    let (kind, name) = match range_of(context, ty) {
+        _ if context.state.user_type(ty.oid).is_none() => ("table", ty.name.clone()),
+        Some(range) => ("type", range.name.clone()),
+        None => return Ok(()),
+    };
+    let message = format!("cannot drop type {} because {kind} {name} requires it", ty.name);
+    Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+        .with_hint(format!("You can drop {kind} {name} instead.")))
 }
 
 /// A type's name as SQL writes it.

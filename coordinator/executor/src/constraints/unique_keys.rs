@@ -22,6 +22,7 @@ use syntax::ast::{Call, Expr, ObjectName, Query, Select, Source, Test, TypeName}
 use txn::transaction::Transaction;
 
 use crate::constraints::exclusion;
+use crate::constraints::foreign_keys::check::run_deferred;
 use crate::inner_queries::{index_names, index_value, is_present, rows_with};
 use crate::locks::key_slots;
 use crate::locks::lock_rows::{lock_at, lock_keys, lock_rows};
@@ -204,6 +205,17 @@ pub async fn check(
     let report = Report::new(SqlState::UNIQUE_VIOLATION, message)
         .with_violation(Violation::Duplicate { key, is_new: true });
     Err(target.named(report, Some(&unique.name)))
+}
+
+/// Runs the deferred checks of a table's keys now. Returns `false` if a key is there twice, and the
+/// transaction must fail then. Only such a row has a pending check in PostgreSQL.
+pub async fn hold_now(session: &mut SessionState, table: &Table) -> Result<bool, Report> {
+    let keys: Vec<Oid> =
+        table.triggers.iter().filter(|it| it.is_of_key()).map(|it| it.oid).collect();
+    match run_deferred(session, Some(&keys)).await {
+        Err(error) if error.sqlstate.as_str().starts_with("23") => Ok(false),
+        checked => checked.map(|()| true),
+    }
 }
 
 /// The condition that a row has one of these keys, and its parameters.

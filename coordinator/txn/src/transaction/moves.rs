@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId};
@@ -199,10 +200,11 @@ impl Transaction {
         loop {
             let state = self.coordinator.cache.current();
             let mut by_group: BTreeMap<GroupId, Vec<PartitionReads>> = BTreeMap::new();
-            for (group, part) in logged.iter().flat_map(|(group, parts)| {
-                parts.iter().flat_map(|part| rerouted(&state, *group, part))
-            }) {
-                by_group.entry(group).or_default().push(part);
+            for (group, parts) in &logged {
+                let shared = parts.iter().filter_map(|part| self.shared_part(&state, part));
+                for (group, part) in shared.flat_map(|part| rerouted(&state, *group, &part)) {
+                    by_group.entry(group).or_default().push(part);
+                }
             }
             let Err(error) = self.claim_reads(&state, &by_group, wait).await else {
                 return Ok((state.version(), by_group));
@@ -212,6 +214,18 @@ impl Transaction {
                 return if is_stale(&error) { Ok((state.version(), by_group)) } else { Err(error) };
             }
         }
+    }
+
+    /// What others may have changed of a read. They write no key space that this transaction has
+    /// created, and which it may have dropped again. Its own local index stands for the table.
+    fn shared_part(&self, state: &CatalogState, part: &PartitionReads) -> Option<PartitionReads> {
+        let is_own = |storage: RelationId| state.creator_of(storage) == Some(self.id);
+        if !is_own(part.relation) {
+            return Some(part.clone());
+        }
+        let table = part.rows_of.filter(|table| !is_own(*table))?;
+        let (partition, ranges) = (part.partition, vec![(Bytes::new(), None)]);
+        Some(PartitionReads { partition, relation: table, rows_of: None, ranges })
     }
 
     async fn claim_reads(
