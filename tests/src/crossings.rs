@@ -16,6 +16,7 @@ mod comparison;
 mod grammar;
 mod history;
 mod invariants;
+mod refusals;
 mod schedule;
 pub mod script;
 pub mod search;

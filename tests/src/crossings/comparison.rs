@@ -10,6 +10,7 @@
 use super::Failure;
 use super::catalog_checks::{CatalogChecks, Contents};
 use super::history::{Event, History, Isolation, Transaction, Wait, comparable_rows, shown};
+use super::refusals::Refusals;
 use super::script::Step;
 use super::servers::Server;
 use super::sessions::{Outcome, Progress, STEP_LIMIT, Sessions};
@@ -19,8 +20,6 @@ use crate::client::Report;
 const WAITS_MAX: usize = 3;
 /// How many serial orders are tried.
 const ORDERS_MAX: usize = 30;
-/// The errors with which a server may answer a conflict between sessions.
-const CONFLICTS: [&str; 4] = ["40001", "40P01", "55P03", "57014"];
 /// The classes of errors that a row causes. The order of rows decides which of them comes first.
 const ROW_ERRORS: [&str; 6] = ["21", "22", "23", "27", "44", "P0"];
 
@@ -37,6 +36,9 @@ pub(super) enum Verdict {
 pub(super) struct Comparison<'a> {
     pub(super) reference: &'a Server,
     pub(super) checks: &'a CatalogChecks,
+    pub(super) refusals: &'a Refusals,
+    /// Those of the script, which the history may not all have.
+    pub(super) steps: &'a [&'a Step],
     pub(super) history: &'a History,
     pub(super) contents: &'a Contents,
 }
@@ -119,13 +121,12 @@ impl Comparison<'_> {
                 end = end.min(events[*at].begun);
             }
         }
-        waits.retain(|at| *at < end && !self.is_refused(&events[*at]));
+        waits.retain(|at| *at < end && !self.refusals.has(self.history, &events[*at]));
         (end, waits)
     }
 
     fn with_sessions(&self, repeat: impl FnOnce(&mut Sessions) -> Verdict) -> Verdict {
-        let count = self.history.events.iter().map(|event| event.step.session + 1).max();
-        let mut sessions = Sessions::connect(self.reference, count.unwrap_or(1)).unwrap();
+        let mut sessions = Sessions::connect(self.reference, self.steps).unwrap();
         let verdict = repeat(&mut sessions);
         sessions.clean_up().unwrap();
         verdict
@@ -142,7 +143,7 @@ impl Comparison<'_> {
                     return Verdict::Open;
                 }
             }
-            let is_refused = self.is_refused(event);
+            let is_refused = self.refusals.has(self.history, event);
             if is_refused {
                 let sql = if event.step.sql == "COMMIT" { "ROLLBACK" } else { "SELECT 1 / 0" };
                 sessions.begin(&Step::new(event.step.session, sql));
@@ -190,20 +191,11 @@ impl Comparison<'_> {
     }
 
     fn ending(&self, sessions: &mut Sessions) -> Verdict {
-        match self.checks.contents(&mut |sql| sessions.query(sql)) {
+        match sessions.contents(self.checks) {
             Ok(expected) => different_contents(&expected, self.contents)
                 .map_or(Verdict::Equal, Verdict::Different),
             Err(failure) => Verdict::Different(failure),
         }
-    }
-
-    /// Whether a step has failed in a way that says nothing about its meaning.
-    fn is_refused(&self, event: &Event) -> bool {
-        let code = event.code();
-        code == "0A000"
-            || code == "54000"
-            || !code.is_empty() && event.step.has("own")
-            || CONFLICTS.contains(&code) && self.history.has_several_sessions()
     }
 
     /// Compares the outcome of an event with PostgreSQL's.

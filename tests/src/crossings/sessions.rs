@@ -6,6 +6,7 @@ use std::time::Duration;
 use common::clock::{Clock, SystemClock};
 
 use super::Failure;
+use super::catalog_checks::{CatalogChecks, Contents};
 use super::script::Step;
 use super::servers::{EMPTY_SCHEMA, Server, Target};
 use crate::client::{Address, Answer, Client, ClientError, Report};
@@ -72,10 +73,18 @@ pub(super) struct Sessions {
     pub(super) target: Target,
     all: Vec<Session>,
     watcher: Option<Client>,
+    /// Receives the scenario's notifications, if it sends any.
+    listener: Option<Client>,
 }
 
 impl Sessions {
-    pub(super) fn connect(server: &Server, count: usize) -> Result<Self, Failure> {
+    /// Connects the sessions that these steps need.
+    pub(super) fn connect(server: &Server, steps: &[&Step]) -> Result<Self, Failure> {
+        let count = steps.iter().map(|step| step.session + 1).max().unwrap_or(1);
+        let listener = steps.iter().any(|step| step.has("notifies")).then(|| {
+            let mut client = Client::connect(server.address(1))?;
+            client.execute("LISTEN news").map(|_| client)
+        });
         let refused = |error: ClientError| Failure::new("no connection", error.to_string());
         let all = (0..count).map(|at| Session::connect(server.address(at), count == 1));
         let watcher = (count > 1).then(|| Client::connect(server.address(0)));
@@ -83,6 +92,7 @@ impl Sessions {
             target: server.target,
             all: all.collect::<Result<_, _>>().map_err(refused)?,
             watcher: watcher.transpose().map_err(refused)?,
+            listener: listener.transpose().map_err(refused)?,
         })
     }
 
@@ -148,6 +158,24 @@ impl Sessions {
     /// Runs a statement in the first session, which has the temporary tables.
     pub(super) fn query(&mut self, sql: &str) -> Outcome {
         if self.all[0].is_running { Err(lost("no answer")) } else { self.run(&Step::new(0, sql)) }
+    }
+
+    /// What the database holds when all steps have ended, and what they have notified.
+    pub(super) fn contents(&mut self, checks: &CatalogChecks) -> Result<Contents, Failure> {
+        let mut contents = checks.contents(&mut |sql| self.query(sql))?;
+        let Some(mut listener) = self.listener.take() else { return Ok(contents) };
+        // Nodes deliver in no common order, so each session ends with an empty notification.
+        let count = self.count();
+        (0..count).for_each(|session| drop(self.run(&Step::new(session, "NOTIFY news"))));
+        let (mut received, mut ends) = (Answer::default(), 0);
+        while ends < count {
+            let next = listener.notification();
+            let next = next.map_err(|it| Failure::new("a notification is lost", it.to_string()))?;
+            ends += usize::from(next.payload.is_empty());
+            received.rows.push(vec![Some(next.payload)]);
+        }
+        contents.insert("notifications".to_owned(), received);
+        Ok(contents)
     }
 
     pub(super) fn cancel(&self, session: usize) {

@@ -3,7 +3,8 @@
 use super::catalog_checks::CatalogChecks;
 use super::comparison::{Comparison, Verdict};
 use super::history::History;
-use super::script::Script;
+use super::refusals::Refusals;
+use super::script::{Script, Step};
 use super::servers::{Server, Target};
 use super::sessions::Sessions;
 use super::{Failure, invariants, schedule};
@@ -14,6 +15,7 @@ pub struct Trials {
     subject: Server,
     reference: Server,
     checks: CatalogChecks,
+    refusals: Refusals,
 }
 
 /// The result of a trial.
@@ -43,22 +45,23 @@ impl Trials {
             subject: Server::start(target),
             reference: Server::start(Target::Postgresql),
             checks: CatalogChecks::load(),
+            refusals: Refusals::load(),
         }
     }
 
     /// Runs a script in an empty schema. A server that it leaves unusable is replaced.
     pub fn run(&mut self, script: &Script) -> Trial {
         let mut trial = Trial::default();
-        let cleaned =
-            Sessions::connect(&self.subject, script.sessions()).and_then(|mut sessions| {
-                let (history, ended) = schedule::run(script, &mut sessions);
-                match ended.and_then(|()| self.judge(&history, &mut sessions)) {
-                    Ok(is_confirmed) => trial.is_confirmed = is_confirmed,
-                    Err(failure) => trial.failure = Some(failure),
-                }
-                trial.history = history;
-                sessions.clean_up()
-            });
+        let steps: Vec<_> = script.steps.iter().collect();
+        let cleaned = Sessions::connect(&self.subject, &steps).and_then(|mut sessions| {
+            let (history, ended) = schedule::run(script, &mut sessions);
+            match ended.and_then(|()| self.judge(&steps, &history, &mut sessions)) {
+                Ok(is_confirmed) => trial.is_confirmed = is_confirmed,
+                Err(failure) => trial.failure = Some(failure),
+            }
+            trial.history = history;
+            sessions.clean_up()
+        });
         if let Err(failure) = cleaned {
             let failure = trial.failure.get_or_insert(failure);
             failure.detail = format!("{}\n{}", failure.detail, self.subject.log_end());
@@ -77,16 +80,21 @@ impl Trials {
     }
 
     /// Returns whether PostgreSQL has confirmed the whole history.
-    fn judge(&self, history: &History, sessions: &mut Sessions) -> Result<bool, Failure> {
+    fn judge(
+        &self,
+        steps: &[&Step],
+        history: &History,
+        sessions: &mut Sessions,
+    ) -> Result<bool, Failure> {
         let is_partita = sessions.target != Target::Postgresql;
-        let query = &mut |sql: &str| sessions.query(sql);
         invariants::errors_are_proper(history)?;
         invariants::snapshots_stay(history)?;
         invariants::values_are_drawn_once(history)?;
 
         // From here on, tables are read by plain scans.
-        _ = query("RESET ALL; SET enable_indexscan = off; SET enable_indexonlyscan = off");
-        let contents = &self.checks.contents(query)?;
+        _ = sessions.query("RESET ALL; SET enable_indexscan = off; SET enable_indexonlyscan = off");
+        let contents = &sessions.contents(&self.checks)?;
+        let query = &mut |sql: &str| sessions.query(sql);
         if is_partita {
             self.checks.verify("storage", history, query)?;
         }
@@ -94,8 +102,14 @@ impl Trials {
 
         // Contents that equal PostgreSQL's satisfy the constraints, so those scans are saved.
         // PostgreSQL itself always takes them, which shows that they raise no false alarm.
-        let comparison =
-            Comparison { reference: &self.reference, checks: &self.checks, history, contents };
+        let comparison = Comparison {
+            reference: &self.reference,
+            checks: &self.checks,
+            refusals: &self.refusals,
+            steps,
+            history,
+            contents,
+        };
         let verdict = comparison.interleaved();
         let is_confirmed = matches!(verdict, Verdict::Equal);
         if !is_confirmed || !is_partita {
