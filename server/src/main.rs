@@ -9,6 +9,7 @@
 //!   majority. [`completions`]: completion scripts for shells.
 //! - [`operator`]: the commands that are clients of a running cluster. [`demo`]: a cluster to try
 //!   things on.
+//! - [`log_filter`] and [`log_text`]: what is logged, and how users' texts appear there.
 //! - [`nodes`]: what each kind of process consists of, how it starts and how it stops.
 //!
 //! Invariants: a process that cannot start says why in one line on stderr and ends with 1; one that
@@ -26,6 +27,7 @@ mod demo;
 mod error;
 mod listeners;
 mod log_filter;
+mod log_text;
 mod nodes;
 mod operator;
 mod recover;
@@ -108,9 +110,13 @@ fn start_log(filter: &str, format: LogFormat) -> Result<(), ServerError> {
     let filter = EnvFilter::try_new(log_filter::with_parts(filter)).map_err(|error| {
         ServerError::LogFilter { filter: filter.to_owned(), cause: error.to_string() }
     })?;
+    log_text::escape_panics();
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     match format {
-        LogFormat::Text => log.with_ansi(std::io::stderr().is_terminal()).init(),
+        LogFormat::Text => log
+            .with_ansi(std::io::stderr().is_terminal())
+            .fmt_fields(log_text::EscapedFields)
+            .init(),
         LogFormat::Json => log.json().flatten_event(true).with_span_list(false).init(),
     }
     Ok(())
