@@ -22,12 +22,14 @@ use executor::footprint::Footprint;
 use executor::hosts::{Running, SaltChange, StatementRunner};
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
+use executor::session::definer::{AsOwner, is_superuser_job};
 use executor::session::{SessionState, temporary_tables};
 use executor::usage::auto_explain;
 use executor::{read_only, transaction_control};
 use pg_catalog::host::PgCatalog;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
+use schema::privileges::refused_function;
 use syntax::parse::ParsedStatement;
 use syntax::statement::Statement;
 use txn::coordinator::{Coordinator, CoordinatorOptions};
@@ -163,6 +165,9 @@ pub(crate) async fn execute(
         || session.settings.default_modes().isolation.keeps_snapshot();
     let is_alone = is_stale_alone || (kind.queries() && keeps_together && session.open_block(true));
     let result = match read_only::check(session, &current.bound) {
+        Ok(()) if is_superuser_job(session) => {
+            Box::pin(run_for_owner(session, &current, parameters, kind, origin)).await
+        }
         Ok(()) => run(session, &current, parameters, kind, origin).await,
         Err(refused) => Err(refused),
     };
@@ -206,6 +211,26 @@ fn needs_schema_lease(
     let version = prepared.view.state().version();
     let is_stale = session.reading(version, session.transaction.read_at()).may_follow;
     !(is_control || is_of_system || is_stale)
+}
+
+/// Runs a job's statement. A change keeps the privileges on tables that it was bound with, but the
+/// defaults, checks and triggers of its table run as that table's owner.
+async fn run_for_owner(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    parameters: Vec<Datum>,
+    kind: transaction_control::StatementKind,
+    origin: Origin,
+) -> Result<StatementResult, Report> {
+    let written = prepared.bound.statement.written_tables().flatten();
+    let Some(table) = written.and_then(|mut tables| tables.pop()) else {
+        return run(session, prepared, parameters, kind, origin).await;
+    };
+    let session = &mut *AsOwner::in_job(session, table)?;
+    match refused_function(prepared.view.state(), session.role(), &prepared.bound) {
+        Some(refused) => Err(refused),
+        None => run(session, prepared, parameters, kind, origin).await,
+    }
 }
 
 async fn run(

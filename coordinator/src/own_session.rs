@@ -1,18 +1,21 @@
 //! Internal sessions, for background work that runs statements. `pg_stat_activity` shows them,
 //! and `pg_terminate_backend` ends their work.
+//!
+//! They are the first superuser's, and count against no limit on connections. They have
+//! `partita.run_as_owner` on, so no other role's code runs with that superuser's privileges
+//! ([`executor::session::definer`]).
 
 use std::sync::Arc;
 
+use catalog::objects::roles::BOOTSTRAP;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::tasks::Flag;
 use schema::settings::Settings;
-use txn::coordinator::Coordinator;
+use txn::coordinator::{Coordinator, SessionUser};
 
 use crate::dispatcher::Dispatcher;
 use crate::session::Session;
-
-const USER: &str = "postgres";
 
 /// Ends such a session when it is dropped.
 pub(crate) struct OwnSession<'a> {
@@ -28,16 +31,20 @@ impl<'a> OwnSession<'a> {
         application: &str,
     ) -> Result<(Self, Session), Report> {
         let coordinator = &dispatcher.coordinator;
+        let name = coordinator.state().role(BOOTSTRAP).map(|role| role.name.clone());
+        let name = name.ok_or_else(|| Report::internal("the first superuser is missing"))?;
+        let mut settings = Settings::new(&name, database);
+        settings.set_default("partita.run_as_owner", "on")?;
         let pid = coordinator.next_pid().await?;
         let connected = coordinator.connect(
             pid,
-            USER.to_owned(),
+            SessionUser { role: BOOTSTRAP, name, is_job: true },
             database.to_owned(),
             application.to_owned(),
             Default::default(),
         )?;
         let own = Self { coordinator, pid, ended: Arc::clone(&connected.statement.lock()) };
-        Ok((own, Session::new(dispatcher, connected, Settings::new(USER, database))))
+        Ok((own, Session::new(dispatcher, connected, settings)))
     }
 
     pub(crate) async fn run(

@@ -57,6 +57,10 @@ pub struct SessionSettings {
     pub null_equals: bool,
     /// Whether `session_replication_role` is `replica`; only a coordinator knows it.
     pub is_replica: bool,
+    /// `partita.replace_rows`, likewise.
+    pub replaces_rows: bool,
+    /// `partita.run_as_owner`, likewise: a function may run as another role than its statement.
+    pub runs_as_owner: bool,
     /// `partita.postgres_version`, likewise.
     pub version: PostgresVersion,
     /// The `xmin` that the statement [stamps](common::row::stamp) its rows with; only a coordinator
@@ -108,6 +112,8 @@ impl Default for SessionSettings {
             trigger_depth: 0,
             null_equals: false,
             is_replica: false,
+            replaces_rows: false,
+            runs_as_owner: false,
             version: PostgresVersion::default(),
             stamp: None,
             search: SearchSettings::default(),
@@ -259,6 +265,8 @@ impl SessionSettings {
             trigger_depth: 0,
             null_equals: false,
             is_replica: false,
+            replaces_rows: false,
+            runs_as_owner: false,
             version: wire.version.unwrap_or_default(),
             stamp: None,
             search: SearchSettings::default(),

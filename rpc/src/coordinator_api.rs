@@ -35,7 +35,14 @@ impl ActivityState {
 pub struct SessionInfo {
     /// Unique in the cluster.
     pub pid: i32,
+    /// The name under which it has logged in. Only `role` says whose session it is.
     pub user: String,
+    /// That role; 0 from a node of an earlier release.
+    #[serde(default)]
+    pub role: Oid,
+    /// Whether it is one of the server's jobs, and no client.
+    #[serde(default)]
+    pub is_job: bool,
     pub database: String,
     pub application_name: String,
     pub client_address: String,

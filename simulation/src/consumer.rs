@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::objects::roles::BOOTSTRAP;
 use changes::decoding::{Decoding, Step};
 use changes::output::Options;
 use changes::slots::{Held, Wish};
@@ -17,6 +18,7 @@ use coordinator::session::Session;
 use parking_lot::Mutex;
 use schema::settings::Settings;
 use tokio::sync::oneshot;
+use txn::coordinator::SessionUser;
 
 use crate::cluster::Cluster;
 use crate::network::{Address, Network};
@@ -66,9 +68,10 @@ async fn at_node<F: Future<Output = Result<(), Report>> + Send + 'static>(
 }
 
 async fn open(dispatcher: &Arc<Dispatcher>) -> Result<Session, Report> {
-    let (coordinator, name) = (&dispatcher.coordinator, || "postgres".to_owned());
+    let (coordinator, name) = (&dispatcher.coordinator, "postgres".to_owned());
+    let user = SessionUser::client(BOOTSTRAP, &name);
     let pid = coordinator.next_pid().await?;
-    let connected = coordinator.connect(pid, name(), name(), String::new(), Default::default())?;
+    let connected = coordinator.connect(pid, user, name, String::new(), Default::default())?;
     Ok(Session::new(dispatcher, connected, Settings::new("postgres", "postgres")))
 }
 

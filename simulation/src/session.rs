@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use catalog::objects::roles::BOOTSTRAP;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -15,6 +16,7 @@ use executor::transaction_control::end_implicit;
 use rpc::error::RpcError;
 use schema::settings::Settings;
 use tokio::sync::{mpsc, oneshot};
+use txn::coordinator::SessionUser;
 
 use crate::cluster::Cluster;
 use crate::network::{Address, Network};
@@ -81,7 +83,7 @@ async fn serve(
     let text = |text: &str| text.to_owned();
     let Ok(connected) = coordinator.connect(
         pid,
-        text("postgres"),
+        SessionUser::client(BOOTSTRAP, "postgres"),
         text("postgres"),
         String::new(),
         [text("client"), text("server")],

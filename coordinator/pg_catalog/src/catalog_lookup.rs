@@ -161,7 +161,7 @@ fn may_end(
 ) -> Result<(), Report> {
     let refused = |message: &str| Err(Report::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     let is_statement = matches!(end, SessionEnd::Statement);
-    let other = state.role_named(&session.user).map(|role| role.oid);
+    let other = state.role(session.role).map(|role| role.oid);
     if other.is_none_or(|other| state.is_superuser(other)) && !state.is_superuser(role) {
         return refused(match is_statement {
             true => "must be a superuser to cancel superuser query",

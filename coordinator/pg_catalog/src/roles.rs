@@ -13,11 +13,6 @@ use crate::context::SystemContext;
 /// The owner of what the system is born with.
 pub(super) const OWNER_OID: Oid = BOOTSTRAP;
 
-/// The oid of a role; 0 for none.
-pub(super) fn role_oid(state: &CatalogState, name: &str) -> Oid {
-    state.role_named(name).map_or(Oid(0), |role| role.oid)
-}
-
 /// The name of a role.
 pub(super) fn role_name(state: &CatalogState, oid: Oid) -> Option<String> {
     state.role(oid).map(|role| role.name.clone())

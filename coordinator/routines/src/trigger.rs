@@ -15,6 +15,7 @@ use common::types::{Scalar, SqlType};
 use executor::read::local_rows::source_of;
 use executor::session::SessionState;
 use executor::session::call_frame::CallFrame;
+use executor::session::definer::AsOwner;
 use executor::triggers::firing::{Firing, FiringStage, Relation, TransitionTables};
 use futures::future::BoxFuture;
 use plpgsql::{Returns, Signature};
@@ -69,6 +70,7 @@ async fn run_here(
     session: &mut SessionState,
     firing: &Firing<'_>,
 ) -> Result<Option<Vec<Datum>>, Report> {
+    let session = &mut *AsOwner::in_job(session, firing.relation.oid)?;
     let ready = ready(programs, session, firing)?;
     let tables = transition_tables(session, firing)?;
     let mut frame = CallFrame::new(session)?;

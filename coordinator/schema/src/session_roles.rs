@@ -122,6 +122,12 @@ impl SessionRoles {
         Self { definer: Some(definer), ..self.clone() }
     }
 
+    /// The same with that owner as the session user too, as if it had logged in.
+    #[must_use]
+    pub fn with_user(&self, owner: Identity) -> Self {
+        Self { session: owner.clone(), role: None, ..self.with_definer(owner) }
+    }
+
     /// The same for code that may leave nothing behind.
     #[must_use]
     pub fn restricted(self) -> Self {

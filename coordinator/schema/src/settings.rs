@@ -9,6 +9,7 @@
 pub mod auto_explain;
 pub mod cluster;
 mod derived;
+pub mod login;
 pub mod planning;
 mod registry;
 pub mod scope;
@@ -71,6 +72,7 @@ pub struct Settings {
     search: SearchSettings,
     is_replica: bool,
     replaces_rows: bool,
+    runs_as_owner: bool,
     is_sampled: bool,
     restricts_views: bool,
     exits_on_error: bool,
@@ -184,6 +186,7 @@ impl Settings {
             search: SearchSettings::default(),
             is_replica: false,
             replaces_rows: false,
+            runs_as_owner: false,
             is_sampled: true,
             restricts_views: false,
             exits_on_error: false,
@@ -224,6 +227,8 @@ impl Settings {
             trigger_depth: 0,
             null_equals: self.null_equals,
             is_replica: self.is_replica,
+            replaces_rows: self.replaces_rows,
+            runs_as_owner: self.runs_as_owner(),
             version: self.version,
             search: self.search.clone(),
             types: Arc::clone(types),
@@ -338,6 +343,19 @@ impl Settings {
     /// `partita.replace_rows`.
     pub fn replaces_rows(&self) -> bool {
         self.replaces_rows
+    }
+
+    /// `partita.run_as_owner`, which `partita.replace_rows` implies.
+    pub fn runs_as_owner(&self) -> bool {
+        self.runs_as_owner || self.replaces_rows
+    }
+
+    /// Lets triggers, rules and foreign keys act again, whoever the current role is.
+    pub fn stop_replacing_rows(&mut self) {
+        (self.runs_as_owner, self.replaces_rows) = (self.runs_as_owner(), false);
+        Arc::make_mut(&mut self.values).insert("partita.replace_rows".into(), "off".into());
+        self.revision = Revision::next();
+        self.refresh_binding_key();
     }
 
     /// Whether a trigger fires in this session.

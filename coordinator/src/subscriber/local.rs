@@ -40,6 +40,9 @@ impl Local {
     pub(super) fn new(mut session: Session, subscription: &Subscription) -> Result<Self, Report> {
         session.settings.set("session_replication_role", "replica")?;
         session.settings.set("search_path", "pg_catalog")?;
+        // The settings of a table's owner must not change what the publisher's texts mean.
+        session.settings.set("array_nulls", "on")?;
+        session.settings.set("IntervalStyle", "postgres")?;
         Ok(Self { session, progress: ObjectName::new([&subscription.schema(), PROGRESS]) })
     }
 

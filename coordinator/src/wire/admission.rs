@@ -5,7 +5,6 @@ use catalog::backup::RESTORE_APPLICATION;
 use std::sync::Arc;
 
 use catalog::objects::privileges::{ObjectClass, Privileges};
-use catalog::objects::roles::Role;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
@@ -13,7 +12,8 @@ use common::sqlstate::SqlState;
 use schema::privileges;
 use schema::session_roles::{Identity, SessionRoles};
 use schema::settings::Settings;
-use txn::coordinator::{ConnectedSession, Coordinator};
+use schema::settings::login::stored_settings;
+use txn::coordinator::{ConnectedSession, Coordinator, SessionUser};
 
 use crate::dispatcher::Dispatcher;
 use crate::session::Session;
@@ -61,8 +61,8 @@ pub(super) async fn admit(
     let is_replication = super::replication::is_asked_for(&login)?;
     coordinator.await_database(&login.database).await?;
     let pid = coordinator.next_pid().await?;
-    let connected =
-        coordinator.connect(pid, role.name.clone(), login.database.clone(), String::new(), ends)?;
+    let user = SessionUser::client(role.oid, &role.name);
+    let connected = coordinator.connect(pid, user, login.database.clone(), String::new(), ends)?;
     let registration =
         Registration { coordinator: Arc::clone(coordinator), connected: Arc::clone(&connected) };
     // The database's own state: its owner is a member of pg_database_owner there.
@@ -92,7 +92,7 @@ pub(super) async fn admit(
     Ok((session, registration))
 }
 
-/// Counts the sessions of all coordinators. The new one is listed already, so that two logins at
+/// Counts the clients of all coordinators. The new one is listed already, so that two logins at
 /// once cannot both take the last slot.
 async fn check_connection_limits(
     coordinator: &Coordinator,
@@ -103,13 +103,14 @@ async fn check_connection_limits(
     if role.attributes.superuser || (role.connection_limit < 0 && database_limit < 0) {
         return Ok(());
     }
-    let sessions = coordinator.all_sessions().await;
+    let mut sessions = coordinator.all_sessions().await;
+    sessions.retain(|session| !session.is_job);
     let counts = [
         (
             "role",
             &role.name,
             role.connection_limit,
-            sessions.iter().filter(|session| session.user == role.name).count(),
+            sessions.iter().filter(|session| session.role == role.oid).count(),
         ),
         (
             "database",
@@ -135,12 +136,8 @@ async fn check_connection_limits(
 fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settings, Report> {
     // Stored settings are applied as a superuser: privileges were checked when they were stored.
     let mut settings = Settings::new(&login.role.name, &login.database);
-    settings.set_version(state.cluster_settings().postgres_version);
+    settings.enter_database(state, database);
     let mut roles = SessionRoles::of_login(Identity::of(&login.role));
-    if let Some(database) = state.database(database) {
-        settings.set_fixed("lc_collate", database.collate.clone());
-        settings.set_fixed("lc_ctype", database.ctype.clone());
-    }
     if login.has_password {
         settings.set_fixed("partita.system_user", format!("scram-sha-256:{}", login.role.name));
     }
@@ -152,7 +149,7 @@ fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settin
         roles = roles.with_default_role(state, value)?;
         Ok(())
     };
-    for (name, value) in stored_settings(state, &login.role, database) {
+    for (name, value) in stored_settings(state, login.role.oid, database) {
         if let Err(error) = set(&mut settings, &name, &value) {
             tracing::warn!(%name, %error, "a setting that sessions begin with cannot be used");
         }
@@ -170,27 +167,6 @@ fn settings(state: &CatalogState, login: &Login, database: Oid) -> Result<Settin
     }
     settings.set_roles(roles);
     Ok(settings)
-}
-
-/// What ALTER ROLE … SET and ALTER DATABASE … SET have stored: for all, for the database, for the
-/// role, and for both.
-fn stored_settings(state: &CatalogState, role: &Role, database: Oid) -> Vec<(String, String)> {
-    let of = |database, role| {
-        state
-            .login_settings_of(database, role)
-            .map(|stored| stored.values.clone())
-            .unwrap_or_default()
-    };
-    let of_database =
-        state.database(database).map(|database| database.settings.clone()).unwrap_or_default();
-    [
-        of(Oid(0), Oid(0)),
-        of_database,
-        of(database, Oid(0)),
-        of(Oid(0), role.oid),
-        of(database, role.oid),
-    ]
-    .concat()
 }
 
 /// `-c name=value`, `-cname=value` and `--name=value`, separated by whitespace; a backslash takes

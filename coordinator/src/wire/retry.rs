@@ -119,7 +119,7 @@ impl Client {
         tracing::warn!(
             duration_ms = took.as_micros() as f64 / 1e3,
             pid,
-            user,
+            user = user.name,
             database,
             statement,
             "slow statement"

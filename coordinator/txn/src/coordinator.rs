@@ -62,12 +62,28 @@ impl Default for CoordinatorOptions {
     }
 }
 
+/// Whose a new session is.
+#[derive(Debug)]
+pub struct SessionUser {
+    pub role: Oid,
+    pub name: String,
+    /// A job of the server counts against no limit on connections.
+    pub is_job: bool,
+}
+
+impl SessionUser {
+    /// A client that has logged in.
+    pub fn client(role: Oid, name: &str) -> Self {
+        Self { role, name: name.to_owned(), is_job: false }
+    }
+}
+
 /// A connected client, for cancel requests and pg_stat_activity.
 #[derive(Debug)]
 pub struct ConnectedSession {
     pub pid: i32,
     pub secret: i32,
-    pub user: String,
+    pub user: SessionUser,
     pub database: String,
     pub open_database: Arc<OpenDatabase>,
     pub application_name: Mutex<String>,
@@ -103,7 +119,9 @@ impl ConnectedSession {
         let activity = self.activity.lock().clone();
         SessionInfo {
             pid: self.pid,
-            user: self.user.clone(),
+            user: self.user.name.clone(),
+            role: self.user.role,
+            is_job: self.user.is_job,
             database: self.database.clone(),
             application_name: self.application_name.lock().clone(),
             client_address: self.client_address.clone(),
@@ -410,7 +428,7 @@ impl Coordinator {
     pub fn connect(
         &self,
         pid: i32,
-        user: String,
+        user: SessionUser,
         database: String,
         application_name: String,
         [client_address, server_address]: [String; 2],
@@ -418,7 +436,9 @@ impl Coordinator {
         let now = self.clock.unix_micros();
         let open_database = self.open_database(&database)?;
         let mut sessions = self.sessions.lock();
-        if sessions.len() >= self.options.connections_max {
+        let limit = self.options.connections_max;
+        let clients = || sessions.values().filter(|session| !session.user.is_job).count();
+        if !user.is_job && sessions.len() >= limit && clients() >= limit {
             return Err(Report::new(
                 SqlState::TOO_MANY_CONNECTIONS,
                 "sorry, too many clients already",

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::ids::Oid;
 use futures::future::join_all;
 use rpc::beat::{REPORT, before_beat};
 use rpc::coordinator_api::RemoteCoordinator;
@@ -47,6 +48,11 @@ impl Coordinator {
     pub async fn all_sessions(&self) -> Vec<SessionInfo> {
         let others = self.ask_others(|other| async move { other.sessions().await }).await;
         let mut sessions: Vec<SessionInfo> = others.into_iter().flatten().collect();
+        // A node of an earlier release reports only the name of the role.
+        let state = self.state();
+        for session in sessions.iter_mut().filter(|session| session.role == Oid(0)) {
+            session.role = state.role_named(&session.user).map_or(Oid(0), |role| role.oid);
+        }
         sessions.extend(self.sessions().await.unwrap_or_default());
         sessions.sort_unstable_by_key(|session| session.pid);
         sessions

@@ -118,7 +118,7 @@ pub(super) async fn text(
         gauges.one(
             "connections",
             "Sessions of this coordinator",
-            coordinator.connected().len() as f64,
+            coordinator.connected().iter().filter(|session| !session.user.is_job).count() as f64,
         );
         gauges.one("connections_max", "Their limit", coordinator.options.connections_max as f64);
         of_slots(&mut gauges, coordinator).await;

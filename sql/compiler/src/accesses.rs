@@ -23,6 +23,9 @@ pub struct Accesses {
     pub relations: Vec<Access>,
     /// The user-defined functions.
     pub routines: Vec<Oid>,
+    /// The name of a materialized view that is read and has not been populated. The statement can
+    /// be part of a definition, but it cannot run.
+    pub unpopulated: Option<String>,
 }
 
 impl Accesses {

@@ -87,7 +87,7 @@ impl Compiler<'_> {
             let message = "INSERT with ON CONFLICT clause cannot be used with table that has INSERT or UPDATE rules";
             return Err(CompileError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        if !self.has_rules(relation, change) {
+        if !self.has_rules(relation, change) || self.settings.replaces_rows {
             return Ok(statement);
         }
         let (info, rules) = (

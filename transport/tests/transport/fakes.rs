@@ -620,6 +620,8 @@ pub(crate) fn session() -> SessionInfo {
     SessionInfo {
         pid: 7,
         user: "u".to_owned(),
+        role: Oid(10),
+        is_job: false,
         database: "d".to_owned(),
         application_name: "a".to_owned(),
         client_address: "c".to_owned(),

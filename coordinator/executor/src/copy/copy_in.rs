@@ -6,6 +6,7 @@ use std::sync::Arc;
 use catalog::objects::View;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::{CatalogLookup, SessionSettings};
@@ -32,6 +33,7 @@ use crate::redaction::redact;
 use crate::routine_calls::expression::Expression;
 use crate::routine_calls::with_calls;
 use crate::session::SessionState;
+use crate::session::definer::AsOwner;
 use crate::transaction_control::end_implicit;
 use crate::transcoder::Transcoder;
 use crate::triggers::{Event, Written, fire_for_statement, instead_of, of_table, of_view};
@@ -53,6 +55,7 @@ enum Source {
 pub struct CopyIn {
     /// The file of the server that has the data; otherwise the client sends them.
     pub file: Option<PathBuf>,
+    relation: Oid,
     reader: CopyReader,
     rows: RowDecoder,
     batch: SerialBatch,
@@ -131,6 +134,18 @@ pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> 
     let file = files::named(session, &copy.file, true)?;
 
     let table = CopyTable::find(session, name, columns, true)?;
+    let (mut copy, needs_block) =
+        compile(&mut *AsOwner::in_job(session, table.relation.oid)?, copy, table)?;
+    (copy.file, copy.ends_block) = (file, needs_block && session.open_block(true));
+    Ok(copy)
+}
+
+/// Also answers whether the COPY needs a transaction block.
+fn compile(
+    session: &mut SessionState,
+    copy: &Copy,
+    table: CopyTable,
+) -> Result<(CopyIn, bool), Report> {
     let settings = session.expression_settings();
     let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(&session.view());
     let fields = fields(&table);
@@ -191,8 +206,19 @@ pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> 
         null,
         transcoder: Transcoder::of(session),
     };
-    let ends_block = (has_consequences || has_calls) && session.open_block(true);
-    Ok(CopyIn { file, reader, rows, batch, skipped, writer, ends_block, written, has_begun: false })
+    let copy = CopyIn {
+        file: None,
+        relation: table.relation.oid,
+        reader,
+        rows,
+        batch,
+        skipped,
+        writer,
+        ends_block: false,
+        written,
+        has_begun: false,
+    };
+    Ok((copy, has_consequences || has_calls))
 }
 
 /// The table, what takes the rows, what has statement triggers, and whether there is more to do
@@ -344,24 +370,27 @@ impl CopyIn {
 
     /// Takes the next piece of the data.
     pub async fn push(&mut self, session: &mut SessionState, chunk: &[u8]) -> Result<(), Report> {
+        let session = &mut *AsOwner::in_job(session, self.relation)?;
         self.reader.push(chunk);
         self.take_rows(session, false).await.map_err(|error| self.rows.redacted(session, error))
     }
 
     /// The end of the data: returns how many rows there were.
     pub async fn finish(mut self, session: &mut SessionState) -> Result<u64, Report> {
-        let taken = self.take_rows(session, true).await;
-        let finished = async {
+        let mut acting = AsOwner::in_job(session, self.relation)?;
+        let taken = self.take_rows(&mut acting, true).await;
+        let written = async {
             taken?;
-            session.notices.extend(self.skipped.as_ref().and_then(SkippedRows::total));
-            let count = self.writer.finish(session).await?;
-            end_statement(session, &self.written).await?;
-            if self.ends_block {
-                Box::pin(end_implicit(session, true)).await?;
-            }
-            Ok(count)
+            acting.notices.extend(self.skipped.as_ref().and_then(SkippedRows::total));
+            let count = self.writer.finish(&mut acting).await?;
+            end_statement(&mut acting, &self.written).await.map(|()| count)
         };
-        finished.await.map_err(|error| self.rows.redacted(session, error))
+        let mut finished: Result<u64, Report> = written.await;
+        drop(acting);
+        if self.ends_block && finished.is_ok() {
+            finished = Box::pin(end_implicit(session, true)).await.and(finished);
+        }
+        finished.map_err(|error| self.rows.redacted(session, error))
     }
 
     async fn take_rows(&mut self, session: &mut SessionState, at_end: bool) -> Result<(), Report> {

@@ -109,8 +109,10 @@ impl Planner<'_> {
             return Ok(None);
         };
         let Ok(Datum::Oid(sequence)) = sequence.evaluate(&[], &[]) else { return Ok(None) };
-        // A missing privilege is reported by the general path.
-        if !privileges::may_take_values(self.view.state(), self.settings.role, Oid(sequence)) {
+        // A missing privilege is reported by the general path, which also knows a job's role.
+        if self.settings.runs_as_owner
+            || !privileges::may_take_values(self.view.state(), self.settings.role, Oid(sequence))
+        {
             return Ok(None);
         }
         let then = RowExpression::compile(

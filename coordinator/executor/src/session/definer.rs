@@ -2,6 +2,11 @@
 //! DEFINER) or with their own settings (SET), and statements that the server runs on behalf of a
 //! role.
 //!
+//! Jobs and commands act for a superuser, and set `partita.run_as_owner`. There an owner whose
+//! privileges are taken on also becomes the session user, with the settings that its clients begin
+//! with. Their changes and triggers take on the table's owner ([`AsOwner::in_job`]). If that leaves
+//! a superuser to call another role's function, the function runs as its own owner ([`enter`]).
+//!
 //! What `set_config` has set is taken over at both ends of a context, so it takes effect on the
 //! side where it was called. A function leaves its context with its frame ([`super::call_frame`]).
 //! A cancelled statement of the server does not get as far as [`leave`], so the session restores
@@ -77,7 +82,7 @@ pub struct AsOwner<'a> {
     session: &'a mut SessionState,
     /// How many contexts the session was in before.
     outer: usize,
-    _depth: Depth,
+    _depth: Option<Depth>,
 }
 
 impl<'a> AsOwner<'a> {
@@ -85,6 +90,13 @@ impl<'a> AsOwner<'a> {
     pub fn of(session: &'a mut SessionState, table: Oid) -> Result<Self, Report> {
         let outer = session.entered.len();
         let depth = act(session, table, true)?;
+        Ok(Self { session, outer, _depth: Some(depth) })
+    }
+
+    /// The same in a job that still acts for a superuser. Any other session stays as it is.
+    pub fn in_job(session: &'a mut SessionState, table: Oid) -> Result<Self, Report> {
+        let outer = session.entered.len();
+        let depth = is_superuser_job(session).then(|| act(session, table, false)).transpose()?;
         Ok(Self { session, outer, _depth: depth })
     }
 }
@@ -109,6 +121,11 @@ impl Drop for AsOwner<'_> {
     }
 }
 
+/// Whether the session is a job's or a command's, and has not taken on an ordinary role yet.
+pub fn is_superuser_job(session: &SessionState) -> bool {
+    session.settings.runs_as_owner() && session.settings.roles().session().is_superuser
+}
+
 fn act(session: &mut SessionState, object: Oid, is_restricted: bool) -> Result<Depth, Report> {
     let depth = session.calls.deeper()?;
     let state = session.state();
@@ -116,21 +133,48 @@ fn act(session: &mut SessionState, object: Oid, is_restricted: bool) -> Result<D
     let missing =
         || Report::new(SqlState::UNDEFINED_OBJECT, format!("role with OID {owner} does not exist"));
     let owner = Identity::of(state.role(owner).ok_or_else(missing)?);
+    let is_job = is_superuser_job(session);
+    let is_restricted = is_restricted || (is_job && !owner.is_superuser);
+    save(session, is_restricted || is_job);
+    let roles = if is_job {
+        session.settings.begin_as(&state, owner.oid, session.connected.database_oid());
+        session.settings.roles().with_user(owner)
+    } else {
+        session.settings.roles().with_definer(owner)
+    };
+    session.settings.set_roles(if is_restricted { roles.restricted() } else { roles });
+    Ok(depth)
+}
+
+/// Begins a context whose end restores the roles, and with `has_all` every setting.
+fn save(session: &mut SessionState, has_all: bool) {
     session.take_over_pending();
     session.settings_scope.enter(&session.settings, Vec::new(), true);
-    let all =
-        is_restricted.then(|| Box::new((session.settings.clone(), session.settings_scope.clone())));
-    let definer = session.settings.roles().with_definer(owner);
-    session.settings.set_roles(if is_restricted { definer.restricted() } else { definer });
+    let all = has_all.then(|| Box::new((session.settings.clone(), session.settings_scope.clone())));
     session.entered.push(Entered { all });
-    Ok(depth)
+}
+
+/// Keeps a job's own privileges from a function; answers whether that has taken a context.
+fn enter_in_job(session: &mut SessionState, routine: &Routine) -> Result<bool, Report> {
+    let (state, outer) = (session.state(), session.entered.len());
+    if is_superuser_job(session) && !state.is_superuser(state.owner(routine.oid)) {
+        // The function's frame has a depth of its own.
+        drop(act(session, routine.oid, true)?);
+    }
+    // What the function writes to other tables must not get past their triggers.
+    if session.settings.replaces_rows() && !is_superuser_job(session) {
+        save(session, true);
+        session.settings.stop_replacing_rows();
+    }
+    Ok(session.entered.len() > outer)
 }
 
 /// Takes on what a function wants; answers whether it wants anything. After an error the context
 /// must be left too.
 pub(super) fn enter(session: &mut SessionState, routine: &Routine) -> Result<bool, Report> {
+    let has_entered = session.settings.runs_as_owner() && enter_in_job(session, routine)?;
     if !is_apart(routine) {
-        return Ok(false);
+        return Ok(has_entered);
     }
     session.take_over_pending();
     let (of_role, wanted): (Vec<_>, Vec<_>) =

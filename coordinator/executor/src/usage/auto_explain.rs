@@ -131,6 +131,7 @@ impl Entry {
         };
         let message = format!("duration: {:.3} ms  plan:\n{plan}", took.as_secs_f64() * 1e3);
         let ConnectedSession { pid, user, database, .. } = &*self.connected;
+        let user = &user.name;
         // Indented, so that a statement's text cannot pass for an entry of the log.
         let logged = message.replace(['\n', '\r'], "\n\t");
         match self.settings.level {

@@ -113,8 +113,7 @@ fn progress(system: &SystemContext, command: &str) -> Result<Datum, Report> {
         let build = session.index_build?;
         let database = state.database_named(&session.database)?.oid;
         let mut row = vec![Datum::Int4(session.pid), Datum::Oid(database.0)];
-        let user = state.role_named(&session.user);
-        if user.is_some_and(|user| state.has_privileges_of(system.settings.role, user.oid)) {
+        if state.has_privileges_of(system.settings.role, session.role) {
             row.push(Datum::Oid(build.table.0));
             row.extend(counters(&build).map(Datum::Int8));
         }

@@ -58,6 +58,7 @@ impl Settings {
             }
             "session_replication_role" => self.is_replica = value == "replica",
             "partita.replace_rows" => self.replaces_rows = value == "on",
+            "partita.run_as_owner" => self.runs_as_owner = value == "on",
             "partita.sample_transactions" => self.is_sampled = value == "on",
             "restrict_nonsystem_relation_kind" => self.restricts_views = restricts_views(value)?,
             "exit_on_error" => self.exits_on_error = value == "on",
@@ -91,12 +92,14 @@ impl Settings {
     pub(super) fn refresh_binding_key(&mut self) {
         let format = &self.format;
         self.binding_key = format!(
-            "{}|{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}",
+            "{}|{}|{}|{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}",
             self.version.major(),
             self.roles.current().oid,
             self.row_security,
             self.null_equals,
             self.is_replica,
+            self.replaces_rows,
+            self.runs_as_owner,
             self.restricts_views,
             format.array_nulls,
             self.search_path,

@@ -230,9 +230,9 @@ impl Compiler<'_> {
             return Ok(None);
         };
         let value = in_collation(self.as_domain(value, routine.result_domain)?, collation);
-        // In a table's definition the declaration counts, not the body.
-        if routine.is_immutable
-            && !self.view.has_relations()
+        // In a table's definition the declaration counts, not the body. In a job only a call can
+        // change the role, which matters to any body that is not immutable.
+        if ((routine.is_immutable && !self.view.has_relations()) || self.settings.runs_as_owner)
             && !routines::is_immutable(&value.expr, &self.settings.routines)
         {
             return Ok(None);

@@ -72,7 +72,7 @@ impl Compiler<'_> {
 
     fn inlined_set(&self, item: &FunctionItem<'_>, env: &Environment<'_>) -> Option<Source> {
         let has_room = self.inlining.len() < NESTING_MAX && self.expansions.get() < EXPANSIONS_MAX;
-        if !self.inlines_sets || !has_room || item.with_ordinality {
+        if !self.inlines_sets || self.settings.runs_as_owner || !has_room || item.with_ordinality {
             return None;
         }
         let [FromCall { call: tree, definitions, .. }] = item.calls else { return None };

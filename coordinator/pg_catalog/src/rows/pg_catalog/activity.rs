@@ -18,7 +18,6 @@ use schema::settings::DescribedSetting;
 use types::format_settings::TimeZone;
 
 use super::locks::{all_waits, lock_type, transaction_number};
-use crate::roles::role_oid;
 use crate::rows::{FALSE, NULL, Reading, Row, big, oid, text};
 
 pub(crate) fn pg_settings(reading: &Reading<'_>) -> Vec<Row> {
@@ -203,7 +202,6 @@ pub(super) fn session_row(
         // A Unix socket.
         None => (NULL, Datum::Int4(-1)),
     };
-    let user = role_oid(reading.catalog, &session.user);
     let row = vec![
         reading
             .catalog
@@ -212,8 +210,8 @@ pub(super) fn session_row(
         text(&session.database),
         Datum::Int4(session.pid),
         NULL, // leader_pid
-        oid(user),
-        text(&session.user),
+        oid(session.role),
+        reading.catalog.role(session.role).map_or(NULL, |role| text(&role.name)),
         text(&session.application_name),
         address,
         NULL, // client_hostname
@@ -229,7 +227,7 @@ pub(super) fn session_row(
         NULL, // backend_xmin
         NULL, // query_id
         text(&session.query),
-        text("client backend"),
+        text(if session.is_job { "background worker" } else { "client backend" }),
     ];
     if is_open(reading, session) { row } else { redact(row) }
 }
@@ -237,7 +235,7 @@ pub(super) fn session_row(
 /// Whether the reader may see the details of a session.
 pub(super) fn is_open(reading: &Reading<'_>, session: &SessionInfo) -> bool {
     let role = reading.system.settings.role;
-    reading.catalog.has_privileges_of(role, role_oid(reading.catalog, &session.user))
+    reading.catalog.has_privileges_of(role, session.role)
         || reading.catalog.has_privileges_of(role, READ_ALL_STATS)
 }
 
@@ -292,10 +290,7 @@ pub(crate) fn pg_stat_progress_create_index(reading: Reading<'_>) -> BoxFuture<'
                 state.database_named(&session.database).map_or(NULL, |known| oid(known.oid)),
             );
             let mut row = vec![Datum::Int4(session.pid), database, text(session.database)];
-            if state
-                .role_named(&session.user)
-                .is_some_and(|user| state.has_privileges_of(role, user.oid))
-            {
+            if state.has_privileges_of(role, session.role) {
                 row.extend([
                     oid(build.table),
                     oid(build.index),
