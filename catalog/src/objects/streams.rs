@@ -4,6 +4,8 @@ use common::definitions::Stored;
 use common::ids::{CatalogVersion, Oid, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::objects::{Column, Generated};
+
 /// Replication slots of a cluster, without those of views.
 pub const SLOTS_MAX: usize = 100;
 
@@ -19,6 +21,9 @@ pub struct Publication {
     pub actions: Actions,
     /// A partition's changes are sent as those of its highest published ancestor.
     pub is_via_root: bool,
+    /// Whether a table without a column list is sent with its stored generated columns.
+    #[serde(default)]
+    pub sends_generated: bool,
 }
 
 /// The kinds of change that are published.
@@ -84,6 +89,19 @@ pub struct Slot {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct StreamMember {
     pub joined: CatalogVersion,
+}
+
+impl Publication {
+    /// Whether it sends a column of a table, which has this entry.
+    pub fn sends(&self, entry: Option<&Published>, column: &Column) -> bool {
+        match entry.and_then(|entry| entry.columns.as_ref()) {
+            Some(listed) => listed.contains(&column.attnum),
+            None if column.generated == Some(Generated::Stored) => {
+                self.sends_generated && !column.is_virtual
+            }
+            None => true,
+        }
+    }
 }
 
 impl Consumer {

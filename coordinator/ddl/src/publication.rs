@@ -11,7 +11,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use rpc::stream_api::FIRST_PROTOCOL;
+use rpc::stream_api::{DESCRIBED_TYPES_PROTOCOL, FIRST_PROTOCOL};
 use schema::settings::parse_bool;
 use syntax::clause::role_name::RoleName;
 use syntax::statement::extension::NamedOption;
@@ -99,6 +99,7 @@ async fn create(
         schemas: Vec::new(),
         actions: Actions { insert: true, update: true, delete: true, truncate: true },
         is_via_root: false,
+        sends_generated: false,
     };
     set_options(&mut publication, &statement.options)?;
     if has_schemas(&statement.objects) {
@@ -147,8 +148,16 @@ async fn alter(
 }
 
 async fn store(session: &SessionState, publication: Publication) -> Result<(), Report> {
+    if publication.sends_generated {
+        require_generated_columns(&session.state())?;
+    }
     tables::check_entries(&session.state(), &publication)?;
     propose_now(session, &[Change::PutPublication(publication)]).await
+}
+
+/// Older nodes would leave generated columns out of the stream.
+fn require_generated_columns(state: &CatalogState) -> Result<(), Report> {
+    state.require_protocol(DESCRIBED_TYPES_PROTOCOL, "a publication of generated columns")
 }
 
 async fn set_owner(
@@ -204,6 +213,19 @@ fn set_options(publication: &mut Publication, options: &[NamedOption]) -> Result
                 let flag = if parts.is_empty() { Some(true) } else { parse_bool(&value) };
                 publication.is_via_root =
                     flag.ok_or_else(|| refused(format!("{name} requires a Boolean value")))?;
+            }
+            "publish_generated_columns" => {
+                publication.sends_generated = match value.to_ascii_lowercase().as_str() {
+                    "none" => false,
+                    "stored" => true,
+                    _ => {
+                        let message = format!(
+                            "invalid value for publication parameter \"{name}\": \"{value}\""
+                        );
+                        let detail = "Valid values are \"none\" and \"stored\".";
+                        return Err(refused(message).with_detail(detail));
+                    }
+                };
             }
             _ => return Err(refused(format!("unrecognized publication parameter: \"{name}\""))),
         }

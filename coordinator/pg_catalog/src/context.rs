@@ -5,7 +5,7 @@ use binder::expr::type_name::STANDARD_DOMAINS;
 use common::version::PostgresVersion;
 use executor::triggers::schema_events::EventFiring;
 use std::any::Any;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
@@ -43,6 +43,8 @@ pub(super) type RelationForm = (Oid, Option<PostgresVersion>);
 
 /// A session's view of the catalog while one statement runs.
 pub(crate) struct SystemContext {
+    /// This very context, for a function that must lend it.
+    pub(super) shared: Weak<Self>,
     pub(super) catalog: Arc<CatalogState>,
     system_catalog: &'static dyn SystemCatalog,
     /// `catalog` as binding sees it, once a definition is written.
@@ -96,6 +98,7 @@ impl SystemContext {
         system_catalog: &'static dyn SystemCatalog,
     ) -> Self {
         Self {
+            shared: Weak::new(),
             catalog: Arc::clone(view.state()),
             system_catalog,
             schema_view: OnceLock::new(),
@@ -137,6 +140,7 @@ impl SystemContext {
     ) -> Self {
         let sequences = Arc::default();
         Self {
+            shared: Weak::new(),
             catalog,
             system_catalog,
             schema_view: OnceLock::new(),

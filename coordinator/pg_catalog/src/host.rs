@@ -84,7 +84,11 @@ impl SystemCatalog for PgCatalog {
 
 impl CatalogFunctions for PgCatalog {
     fn lookup(&self, session: &SessionState, view: &SchemaView) -> Arc<dyn CatalogLookup> {
-        Arc::new(SystemContext::new(session, view, &Self))
+        Arc::<SystemContext>::new_cyclic(|shared| {
+            let mut context = SystemContext::new(session, view, &Self);
+            context.shared.clone_from(shared);
+            context
+        })
     }
 
     fn show_settings(&self, statement: &StatementContext, settings: Settings) {

@@ -7,7 +7,7 @@ use binder::definitions::columns_of;
 use bytes::Bytes;
 use catalog::objects::storage_hints::ReplicaIdentity;
 use catalog::objects::streams::Actions;
-use catalog::objects::{Generated, Table};
+use catalog::objects::{Column, Generated, Table};
 use catalog::state::CatalogState;
 use catalog::state::streams::Membership;
 use common::datum::Datum;
@@ -16,8 +16,11 @@ use common::ids::{GroupId, Oid, RelationId};
 use common::row::encode_row;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use rpc::stream_api::DESCRIBED_TYPES_PROTOCOL;
 
-use crate::notes::{Note, NotedColumn, NotedPublication, NotedRelation, NotedTable, Truncation};
+use crate::notes::{
+    Note, NotedColumn, NotedPublication, NotedRelation, NotedTable, NotedType, Truncation,
+};
 use crate::write_set::WriteSet;
 
 /// Of a table that is published or captured.
@@ -38,13 +41,19 @@ pub struct Captured {
 impl Captured {
     /// `None` for a table that nobody wants.
     pub(crate) fn of(state: &CatalogState, table: &Arc<Table>) -> Option<Self> {
-        let capture = state.capture_of(table);
+        let mut capture = state.capture_of(table);
+        // The only notes of a partitioned table are TRUNCATEs. Other publications send those of its
+        // partitions.
+        if table.is_declaratively_partitioned() {
+            capture.publications.retain(|it| it.publication.is_via_root);
+        }
         if !capture.is_captured && capture.publications.is_empty() {
             return None;
         }
         let noted = NotedTable {
             relation: relation_of(state, table),
             publications: capture.publications.iter().map(|it| noted(state, table, it)).collect(),
+            types: types_of(state, table),
         };
         let columns = &noted.relation.columns;
         Some(Self {
@@ -54,8 +63,12 @@ impl Captured {
             types: noted.relation.types(),
             kept: columns.iter().map(|column| column.is_key || capture.has_views).collect(),
             keeps_old: capture.has_views || table.hints.replica_identity == ReplicaIdentity::Full,
-            refused_update: refusal(&noted, "update", |actions| actions.update),
-            refused_delete: refusal(&noted, "delete from", |actions| actions.delete),
+            refused_update: refusal(&noted, &capture.publications, "update", |actions| {
+                actions.update
+            }),
+            refused_delete: refusal(&noted, &capture.publications, "delete from", |actions| {
+                actions.delete
+            }),
         })
     }
 
@@ -149,32 +162,49 @@ fn relation_of(state: &CatalogState, table: &Table) -> NotedRelation {
     }
 }
 
+fn types_of(state: &CatalogState, table: &Table) -> Vec<NotedType> {
+    let named = |column: &Column| NotedType::of(column.ty, state.user_types());
+    let types: Vec<NotedType> = table.visible_columns().filter_map(named).collect();
+    if types.is_empty() || state.all_speak(DESCRIBED_TYPES_PROTOCOL) { types } else { Vec::new() }
+}
+
+fn has_column_list(membership: &Membership) -> bool {
+    membership.entry.as_ref().is_some_and(|entry| entry.columns.is_some())
+}
+
 fn noted(state: &CatalogState, table: &Arc<Table>, membership: &Membership) -> NotedPublication {
     let Membership { publication, sent_as, entry } = membership;
     let above = |table: &Arc<Table>| state.table(*table.parents.first()?);
     let line = std::iter::successors(Some(Arc::clone(table)), above);
     let levels = line.take_while(|table| table.oid != sent_as.oid).count();
-    let name = |attnum: &i16| Some(sent_as.column(*attnum)?.name.clone());
-    let columns = entry.as_ref().and_then(|entry| entry.columns.as_ref());
+    let columns = sent_as.visible_columns().filter(|it| publication.sends(entry.as_ref(), it));
     NotedPublication {
         name: publication.name.clone(),
         actions: publication.actions,
         root: (levels > 0)
             .then(|| (u8::try_from(levels).unwrap_or(u8::MAX), relation_of(state, sent_as))),
-        columns: columns.map(|columns| columns.iter().filter_map(name).collect()),
+        columns: (has_column_list(membership) || publication.sends_generated)
+            .then(|| columns.map(|column| column.name.clone()).collect()),
         filter: entry.as_ref().and_then(|entry| entry.filter.clone()),
     }
 }
 
-fn refusal(table: &NotedTable, verb: &str, publishes: fn(Actions) -> bool) -> Option<Report> {
+/// `memberships` are those that the table's publications were made from.
+fn refusal(
+    table: &NotedTable,
+    memberships: &[Membership],
+    verb: &str,
+    publishes: fn(Actions) -> bool,
+) -> Option<Report> {
     let NotedRelation { name, columns, identity, .. } = &table.relation;
-    let mut publications = table.publications.iter().filter(|it| publishes(it.actions)).peekable();
+    let publications = table.publications.iter().zip(memberships);
+    let mut publications = publications.filter(|(it, _)| publishes(it.actions)).peekable();
     publications.peek()?;
     let refused = |detail: &str| {
         let message = format!("cannot {verb} table \"{name}\"");
         Some(Report::new(SqlState::INVALID_COLUMN_REFERENCE, message).with_detail(detail))
     };
-    for publication in publications {
+    for (publication, membership) in publications {
         let mut read = publication.filter.iter().flat_map(columns_of);
         if read.any(|name| columns.iter().any(|column| column.name == name && !column.is_key)) {
             return refused(
@@ -183,6 +213,7 @@ fn refusal(table: &NotedTable, verb: &str, publishes: fn(Actions) -> bool) -> Op
             );
         }
         if let Some(listed) = &publication.columns
+            && has_column_list(membership)
             && (*identity == b'f'
                 || columns.iter().any(|it| it.is_key && !listed.contains(&it.name)))
         {

@@ -20,8 +20,10 @@ use bytes::{Buf, BufMut, Bytes};
 use catalog::objects::streams::Actions;
 use common::definitions::Stored;
 use common::error::Report;
-use common::ids::{GroupId, Oid, RelationId};
+use common::ids::{FIRST_USER_OID, GroupId, Oid, RelationId};
 use common::types::SqlType;
+use common::user_types::UserTypes;
+use common::user_types::extensions::Extension;
 use rpc::stream_api::notes_part;
 use rpc::worker_api::PartitionWrites;
 use serde::{Deserialize, Serialize};
@@ -38,6 +40,19 @@ static NUMBERS: AtomicU64 = AtomicU64::new(1);
 pub struct NotedTable {
     pub relation: NotedRelation,
     pub publications: Vec<NotedPublication>,
+    /// Those of its columns' types that are not built in. Notes from before
+    /// [`rpc::stream_api::DESCRIBED_TYPES_PROTOCOL`] lack the field, and older nodes refuse it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub types: Vec<NotedType>,
+}
+
+/// The name under which consumers learn of a type.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct NotedType {
+    pub oid: Oid,
+    /// Empty for `pg_catalog`.
+    pub schema: String,
+    pub name: String,
 }
 
 /// What is sent to consumers about a table.
@@ -70,6 +85,7 @@ pub struct NotedPublication {
     pub actions: Actions,
     /// The ancestor that the changes are sent as, with its number of levels above the table.
     pub root: Option<(u8, NotedRelation)>,
+    /// `None` for all that are not generated.
     pub columns: Option<Vec<String>>,
     pub filter: Option<Stored>,
 }
@@ -135,6 +151,30 @@ impl NotedTable {
     /// Reads what [`Self::encode`] wrote.
     pub fn decode(bytes: &[u8]) -> Result<Self, Report> {
         rmp_serde::from_slice(bytes).map_err(|_| damaged())
+    }
+}
+
+impl NotedType {
+    /// `None` for a built-in type. A domain has the name of the type that it is made over.
+    pub fn of(ty: SqlType, types: &UserTypes) -> Option<Self> {
+        let (oid, extension) = (ty.oid(), Extension::of_type(ty.scalar));
+        if oid < FIRST_USER_OID && extension.is_none() {
+            return None;
+        }
+        let is_domain = ty.alias.is_some_and(|alias| alias.definition().oid == oid);
+        let shown = if is_domain { ty.without_alias() } else { ty };
+        let user_defined = types
+            .by_either_oid(shown.oid())
+            .and_then(|(known, is_array)| Some((types.name_of(known.oid)?, is_array)));
+        let ((schema, name), is_array) = user_defined.unwrap_or_else(|| {
+            let schema = extension.and_then(|it| types.schema_of(it)).unwrap_or_default();
+            ((schema, shown.scalar.internal_name()), shown.is_array)
+        });
+        Some(Self {
+            oid,
+            schema: if schema == "pg_catalog" { "" } else { schema }.to_owned(),
+            name: [if is_array { "_" } else { "" }, name].concat(),
+        })
     }
 }
 

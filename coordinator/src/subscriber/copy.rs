@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use catalog::objects::Table;
+use catalog::objects::{Generated, Table};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -89,7 +89,13 @@ async fn due_tables(
     let mut published: HashMap<Oid, PublishedTable> =
         published.into_iter().filter_map(by_oid).collect();
     let due = |(entry, table): (u64, Arc<Table>)| match published.remove(&table.oid) {
-        Some(published) => Ok(Due { entry, local: table, published }),
+        Some(mut published) => {
+            // A column that is generated here is computed here.
+            published.columns.retain(|name| {
+                table.column_named(name).is_none_or(|it| it.generated != Some(Generated::Stored))
+            });
+            Ok(Due { entry, local: table, published })
+        }
         None => Err(Report::new(
             SqlState::UNDEFINED_TABLE,
             format!("table {} is not published", local.name_of(&table)),

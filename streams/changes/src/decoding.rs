@@ -7,9 +7,11 @@ use std::sync::Arc;
 use catalog::objects::streams::{Consumer, Position};
 use catalog::state::CatalogState;
 use common::error::Report;
+use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use txn::coordinator::Coordinator;
+use types::system::object_names::{self, ObjectNames};
 
 use crate::output::{Message, Options, Output, Plugin};
 use crate::pgoutput::PgOutput;
@@ -21,12 +23,17 @@ use crate::test_decoding::TestDecoding;
 /// is forgotten.
 const PASSED_MAX: usize = 8_192;
 
+/// Gives the names of objects as the reading session sees them now, if there is one.
+pub type NameSource<'a> = &'a (dyn Fn() -> Option<Arc<dyn ObjectNames>> + Sync);
+
 /// See the module.
 pub struct Decoding {
     coordinator: Arc<Coordinator>,
     held: Held,
     /// `None` for a consumer that only moves the slot.
     plugin: Option<Box<dyn Plugin>>,
+    /// What a [`NameSource`] has given under a version of the catalog.
+    names: Option<(CatalogVersion, Option<Arc<dyn ObjectNames>>)>,
     round: Option<Round>,
     /// The positions that were reached, in order. The first is the last one that is confirmed.
     passed: VecDeque<Position>,
@@ -72,6 +79,7 @@ impl Decoding {
         Ok(Self {
             coordinator: Arc::clone(coordinator),
             plugin,
+            names: None,
             round: None,
             passed: VecDeque::from([slot.restart]),
             start: start.max(slot.confirmed),
@@ -100,6 +108,15 @@ impl Decoding {
     /// Adds the next messages. After a [passing](crate::slots::is_of_connection) error it can be
     /// called again.
     pub async fn step(&mut self, messages: &mut Vec<Message>) -> Result<Step, Report> {
+        self.step_with(&|| None, messages).await
+    }
+
+    /// The same, with values of `regclass` and its relatives written as names.
+    pub async fn step_with(
+        &mut self,
+        names: NameSource<'_>,
+        messages: &mut Vec<Message>,
+    ) -> Result<Step, Report> {
         let event = self.next_event().await.map_err(|error| match error.sqlstate {
             SqlState::SNAPSHOT_TOO_OLD => lost(&self.held.slot().name),
             _ => error,
@@ -117,7 +134,10 @@ impl Decoding {
             }
         };
         if let (Some(event), Some(plugin), false) = (event, &mut self.plugin, self.is_skipping) {
-            plugin.take(event, &mut Output(messages))?;
+            let version = self.coordinator.cache.peek().version();
+            self.names.take_if(|(known, _)| *known != version);
+            let (_, names) = self.names.get_or_insert_with(|| (version, names()));
+            object_names::with(names.clone(), || plugin.take(event, &mut Output(messages)))?;
         }
         Ok(step)
     }

@@ -9,12 +9,14 @@ use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::error::{Report, SqlError};
-use common::ids::{FIRST_USER_OID, Oid};
+use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
 use query::row_expression::RowExpression;
-use schema::notes::{Note, NotedPublication, NotedRelation, NotedTable, Truncation};
+use schema::notes::{
+    Note, NotedColumn, NotedPublication, NotedRelation, NotedTable, NotedType, Truncation,
+};
 use types::value::{binary, text_output};
 
 use crate::EPOCH_MICROS;
@@ -46,6 +48,8 @@ struct Sent {
     /// The position of each column in a note's rows, and whether it identifies the row.
     columns: Vec<(usize, bool)>,
     is_full: bool,
+    /// Whether every update has its old row. That is for the partition's own identity to say.
+    always_shows_old: bool,
     /// Of each publication.
     filters: Vec<(Actions, Option<RowExpression>)>,
 }
@@ -261,8 +265,9 @@ impl Sent {
         let shown = first.and_then(|it| it.root.as_ref()).map_or(leaf, |(_, root)| root);
         let listed = |publication: Option<&&NotedPublication>| {
             let list = publication.and_then(|it| it.columns.as_ref());
-            let all = shown.columns.iter().filter(|column| !column.is_generated);
-            all.filter(|it| list.is_none_or(|list| list.contains(&it.name))).cloned().collect()
+            let is_sent =
+                |it: &&NotedColumn| list.map_or(!it.is_generated, |list| list.contains(&it.name));
+            shown.columns.iter().filter(is_sent).cloned().collect()
         };
         let relation = NotedRelation { columns: listed(first), ..shown.clone() };
         if own.iter().any(|other| listed(Some(other)) != relation.columns) {
@@ -278,14 +283,20 @@ impl Sent {
         let filter = |it: &&NotedPublication| {
             Ok((it.actions, it.filter.as_ref().map(|it| compile(it, leaf, settings)).transpose()?))
         };
+        // The notes of earlier releases name no types.
+        let named = |column: &NotedColumn| {
+            let noted = table.types.iter().find(|it| it.oid == column.ty.oid()).cloned();
+            noted.or_else(|| NotedType::of(column.ty, &settings.types))
+        };
         Ok(Self {
             oid: shown.oid,
             is_via_root: highest > Some(0),
-            types: relation.columns.iter().filter_map(|it| type_message(it.ty, settings)).collect(),
+            types: relation.columns.iter().filter_map(named).map(|it| type_message(&it)).collect(),
             relation: relation_message(&relation),
             row_types: leaf.types(),
             columns: positions.map(|at| (at, leaf.columns[at].is_key)).collect(),
             is_full: shown.identity == b'f',
+            always_shows_old: leaf.identity == b'f',
             filters: own.iter().map(filter).collect::<Result<_, Report>>()?,
         })
     }
@@ -302,7 +313,7 @@ impl Sent {
     /// Whether an update is sent with its old row, which a note may have for a view's sake alone.
     fn shows_old(&self, old: &[Datum], new: Option<&[Datum]>) -> bool {
         let is_changed = |at: usize| new.is_none_or(|new| new[at] != old[at]);
-        self.is_full || self.columns.iter().any(|&(at, is_key)| is_key && is_changed(at))
+        self.always_shows_old || self.columns.iter().any(|&(at, is_key)| is_key && is_changed(at))
     }
 }
 
@@ -338,17 +349,12 @@ fn relation_message(relation: &NotedRelation) -> Bytes {
     data.into()
 }
 
-/// Names a user-defined type; a domain by the type that it is made over.
-fn type_message(ty: SqlType, settings: &SessionSettings) -> Option<Vec<u8>> {
-    let oid = ty.alias_oid().unwrap_or(ty.oid());
-    let base = ty.without_alias();
-    let named = settings.types.name_of(base.scalar.oid());
-    let (schema, name) = named.unwrap_or(("", base.scalar.internal_name()));
+fn type_message(ty: &NotedType) -> Vec<u8> {
     let mut data = vec![b'Y'];
-    data.put_u32(oid.0);
-    put_text(&mut data, schema.as_bytes());
-    put_text(&mut data, [if base.is_array { "_" } else { "" }, name].concat().as_bytes());
-    (oid >= FIRST_USER_OID).then_some(data)
+    data.put_u32(ty.oid.0);
+    put_text(&mut data, ty.schema.as_bytes());
+    put_text(&mut data, ty.name.as_bytes());
+    data
 }
 
 /// A list of identifiers.

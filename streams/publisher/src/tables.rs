@@ -10,7 +10,8 @@ use types::text::quoting::quote_ident;
 use crate::server::failed;
 
 /// `attnames` and `rowfilter` are read through JSON, because the view has them only from version 15
-/// on. A partition is left out if its changes are published as those of an ancestor.
+/// on. Before version 18, `attnames` has generated columns although they are not sent. A partition
+/// is left out if its changes are published as those of an ancestor.
 const TABLES: &str = "
     WITH published AS (
         SELECT t.schemaname::text, t.tablename::text, c.oid, c.relkind, to_jsonb(t) AS whole
@@ -19,7 +20,8 @@ const TABLES: &str = "
         WHERE t.pubname::text = ANY ($1))
     SELECT schemaname, tablename, relkind = 'p', whole ->> 'rowfilter', ARRAY(
         SELECT attname::text FROM pg_attribute
-        WHERE attrelid = p.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
+        WHERE attrelid = p.oid AND attnum > 0 AND NOT attisdropped
+            AND (attgenerated = '' OR current_setting('server_version_num')::int >= 180000)
             AND coalesce(whole -> 'attnames' ? attname::text, true)
         ORDER BY attnum)
     FROM published p

@@ -108,7 +108,9 @@ pub(super) async fn write_again(
     table: &Arc<Table>,
     index: &Index,
 ) -> Result<(), Report> {
-    let target = TargetTable::new(state, table, &session.expression_settings())?;
+    let mut target = TargetTable::new(state, table, &session.expression_settings())?;
+    // No row changes, so the stream gets nothing, and publications have nothing to forbid.
+    target.captured = None;
     let session = &mut *AsOwner::of(session, table.oid)?;
     let wait = session.lock_wait();
     let mut pieces = RowBatches::new(&target);

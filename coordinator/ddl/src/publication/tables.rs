@@ -11,6 +11,7 @@ use common::error::Report;
 use common::ids::{FIRST_USER_OID, Oid};
 use common::sqlstate::SqlState;
 use common::types::Scalar;
+use common::version::PostgresVersion;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
 use schema::names::split_name;
@@ -116,7 +117,7 @@ pub(super) async fn add(
                 if table.published.iter().any(|entry| entry.publication == publication.oid) {
                     return Err(duplicate("relation", &table.name));
                 }
-                let columns = columns.as_ref().map(|names| attnums(table, names)).transpose()?;
+                let columns = columns.as_ref().map(|it| attnums(context, table, it)).transpose()?;
                 let filter =
                     filter.as_ref().map(|it| row_filter(context, table, it)).transpose()?;
                 table.published.push(Published {
@@ -133,7 +134,7 @@ pub(super) async fn add(
     Ok(())
 }
 
-fn attnums(table: &Table, names: &[String]) -> Result<Vec<i16>, Report> {
+fn attnums(context: &DdlContext, table: &Table, names: &[String]) -> Result<Vec<i16>, Report> {
     let mut found = Vec::new();
     for name in names {
         let column = table.column_named(name).ok_or_else(|| {
@@ -142,9 +143,18 @@ fn attnums(table: &Table, names: &[String]) -> Result<Vec<i16>, Report> {
             Report::new(SqlState::UNDEFINED_COLUMN, message)
         })?;
         if column.generated == Some(Generated::Stored) {
-            let message =
-                format!("cannot use generated column \"{name}\" in publication column list");
-            return Err(Report::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+            let refused = |kind: &str| {
+                let message =
+                    format!("cannot use {kind} column \"{name}\" in publication column list");
+                Err(Report::new(SqlState::INVALID_COLUMN_REFERENCE, message))
+            };
+            if context.settings.version != PostgresVersion::V18 {
+                return refused("generated");
+            }
+            if column.is_virtual {
+                return refused("virtual generated");
+            }
+            super::require_generated_columns(&context.state)?;
         }
         if found.contains(&column.attnum) {
             let message = format!("duplicate column \"{name}\" in publication column list");

@@ -17,6 +17,7 @@ use schema::write_set::WriteSet;
 use txn::coordinator::Coordinator;
 use txn::sequences::wait;
 use txn::transaction::commit_statement;
+use types::system::object_names::ObjectNames;
 
 use super::Arguments;
 use crate::context::SystemContext;
@@ -139,10 +140,11 @@ impl Call<'_> {
         let count = self.args.int4(2).ok().and_then(|count| usize::try_from(count).ok());
         let count = count.filter(|count| *count > 0).unwrap_or(usize::MAX);
         let (mut messages, memory) = (Vec::new(), Reservation::new("decoded changes"));
+        let names = || self.system.shared.upgrade().map(|it| it as Arc<dyn ObjectNames>);
         let mut is_within = false;
         while is_within || (decoding.sent() < end && messages.len() < count) {
             let before = messages.len();
-            match decoding.step(&mut messages).await? {
+            match decoding.step_with(&names, &mut messages).await? {
                 Step::Begun(commit) if commit >= end => break,
                 step => is_within = matches!(step, Step::Begun(_) | Step::Within),
             }

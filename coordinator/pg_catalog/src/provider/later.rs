@@ -51,7 +51,6 @@ fn constant(column: &SystemColumn) -> Datum {
     let text = |text: &str| Datum::Text(text.to_owned());
     match (column.name, column.ty.scalar) {
         _ if column.ty.is_array => Datum::Null,
-        ("pubgencols", _) => text("n"),
         ("suborigin", _) => text("any"),
         ("worker_type", _) => text("apply"),
         ("conenforced" | "subpasswordrequired", _) => Datum::Bool(true),

@@ -14,6 +14,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use common::tasks::Flag;
 use common::tasks::interrupt::Interrupted;
+use common::types::Scalar;
 use executor::session::SessionState;
 use futures::FutureExt;
 use pgwire::messages::PgWireFrontendMessage;
@@ -106,6 +107,7 @@ pub(super) async fn send(
 
 /// The next messages, after a pause. Answers whether the stream has no more for now.
 async fn produce(
+    session: &SessionState,
     decoding: &mut Decoding,
     messages: &mut Vec<Message>,
     pause: Duration,
@@ -117,10 +119,11 @@ async fn produce(
     if !pause.is_zero() {
         sleep(pause).await;
     }
+    let names = || session.object_names(&[Scalar::Regclass.into()]);
     let mut bytes = 0;
     for _ in 0..STEPS_MAX {
         let before = messages.len();
-        if decoding.step(messages).await? == Step::CaughtUp {
+        if decoding.step_with(&names, messages).await? == Step::CaughtUp {
             return Ok(true);
         }
         bytes += messages[before..].iter().map(|message| message.data.len()).sum::<usize>();
@@ -142,11 +145,8 @@ impl Link<'_> {
             if stores {
                 stored = Instant::now();
             }
-            let Some(produced) =
-                self.attending(produce(decoding, &mut messages, pause, stores)).await?
-            else {
-                break;
-            };
+            let producing = produce(self.session, decoding, &mut messages, pause, stores);
+            let Some(produced) = self.attending(producing).await? else { break };
             let now = self.clock();
             for Message { lsn, data, .. } in messages.drain(..) {
                 let head = [lsn, lsn, now].map(u64::to_be_bytes);

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use catalog::objects::Table;
 use catalog::objects::streams::{Publication, Published, Slot};
-use catalog::objects::{Generated, Table};
 use catalog::state::CatalogState;
 use changes::slots::lag_of_slots;
 use common::array::Array;
@@ -24,7 +24,12 @@ pub(crate) fn pg_publication(reading: &Reading<'_>) -> Vec<Row> {
         let (actions, owner) = (it.actions, reading.catalog.owner(it.oid));
         let flags = [it.has_all_tables, actions.insert, actions.update, actions.delete];
         let flags = flags.into_iter().chain([actions.truncate, it.is_via_root]).map(Datum::Bool);
-        [oid(it.oid), text(&it.name), oid(owner)].into_iter().chain(flags).collect()
+        let generated = reading.is_18().then(|| text(if it.sends_generated { "s" } else { "n" }));
+        [oid(it.oid), text(&it.name), oid(owner)]
+            .into_iter()
+            .chain(flags)
+            .chain(generated)
+            .collect()
     };
     reading.catalog.publications().map(row).collect()
 }
@@ -83,9 +88,10 @@ fn sent(state: &CatalogState) -> Vec<(Arc<Publication>, &Arc<Table>, Option<Publ
 
 pub(crate) fn pg_publication_tables(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(publication, table, entry): (Arc<Publication>, &Arc<Table>, Option<Published>)| {
-        let listed = entry.as_ref().and_then(|entry| entry.columns.as_ref());
+        // Without a column list, PostgreSQL 15 also shows the generated columns.
+        let shows_all = !reading.is_18() && entry.as_ref().is_none_or(|it| it.columns.is_none());
         let columns =
-            table.visible_columns().filter(|it| listed.is_none_or(|all| all.contains(&it.attnum)));
+            table.visible_columns().filter(|it| shows_all || publication.sends(entry.as_ref(), it));
         let shown = |filter| {
             text(definition_text::of_table(reading.system, table, filter, None, false).text)
         };
@@ -126,9 +132,7 @@ fn published(system: &SystemContext, name: &str) -> Result<Vec<[Datum; 4]>, Repo
         let columns = match attnums_of(it.as_ref()) {
             // A subscriber of 18 takes NULL to include generated columns.
             Datum::Null if system.settings.version == PostgresVersion::V18 => {
-                let sent = table
-                    .visible_columns()
-                    .filter(|column| column.generated != Some(Generated::Stored));
+                let sent = table.visible_columns().filter(|column| publication.sends(None, column));
                 Datum::Array(Array::vector(sent.map(|column| Datum::Int2(column.attnum)).collect()))
             }
             listed => listed,

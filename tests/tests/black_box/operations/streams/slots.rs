@@ -4,7 +4,7 @@ use tests::client::{Client, psql};
 use tests::partita::Partita;
 use tests::postgres::{self, Postgres};
 
-use super::{LOGICAL, Pair, alone};
+use super::{LOGICAL, Pair, alone, subscribe};
 use crate::replication::{await_rows, refusal, run};
 
 const SCHEMA: &str = "
@@ -19,7 +19,7 @@ const SCHEMA: &str = "
     CREATE UNLOGGED TABLE quiet (id int PRIMARY KEY);
     CREATE PUBLICATION everything FOR ALL TABLES;
     CREATE PUBLICATION few FOR TABLE item (id, name) WHERE (id < 10), log WITH (publish_via_partition_root)";
-const CHANGES: [&str; 17] = [
+const CHANGES: [&str; 18] = [
     "INSERT INTO item VALUES (1, 'it''s', 1.5, '{1,NULL}', 'low', true, '101'), (20, NULL, NULL, NULL, NULL, NULL, NULL)",
     "BEGIN; INSERT INTO child VALUES (1, 1); SAVEPOINT s; UPDATE item SET name = 'undone'; ROLLBACK TO s;
      UPDATE item SET name = 'hôtel' WHERE id = 1; COMMIT",
@@ -37,6 +37,7 @@ const CHANGES: [&str; 17] = [
     "MERGE INTO item USING (VALUES (2)) v (id) ON v.id = item.id WHEN MATCHED THEN UPDATE SET seen = false",
     "BEGIN; INSERT INTO child VALUES (5, 2); SELECT pg_logical_emit_message(true, 'outbox', 'hello'); COMMIT",
     "TRUNCATE item CASCADE",
+    "TRUNCATE log",
     "CREATE TABLE made AS SELECT 1 AS n",
 ];
 
@@ -167,4 +168,68 @@ fn slots_are_for_replication_roles_and_temporary_ones_end_with_their_sessions() 
     ] {
         assert_eq!(refusal(&mut client, &format!("SELECT {call}")).code, "42501");
     }
+}
+
+#[test]
+fn physical_work_is_not_in_the_stream() {
+    let (mut client, _partita, _directory) = alone(
+        "CREATE PUBLICATION everything FOR ALL TABLES; CREATE TYPE pair AS (a int);
+        CREATE TABLE t (id int PRIMARY KEY, n int, p pair); CREATE TABLE heap (n int NOT NULL);
+        INSERT INTO t SELECT i, i, ROW(i)::pair FROM generate_series(1, 9) i; INSERT INTO heap VALUES (1), (2)",
+    );
+    run(&mut client, "SELECT pg_create_logical_replication_slot('s', 'test_decoding')");
+    let kinds = "SELECT split_part(data, ': ', 2) FROM pg_logical_slot_get_changes('s', NULL, NULL)
+        WHERE data LIKE 'table%'";
+    let work = [
+        "CREATE INDEX ON t (n); CREATE INDEX ON t (p); CREATE INDEX ON heap (n)",
+        "CREATE UNIQUE INDEX ON t ((-id)) WITH (scope = global)",
+        "ALTER TABLE t ADD UNIQUE (id, n)",
+        "REINDEX TABLE t; REINDEX TABLE heap",
+        "ALTER TABLE t ALTER n TYPE bigint; ALTER TABLE heap ADD r float8 DEFAULT random()",
+        "ALTER TYPE pair ADD ATTRIBUTE b int",
+        "ALTER TABLE t DROP CONSTRAINT t_pkey; ALTER TABLE t ADD PRIMARY KEY (id)",
+    ];
+    for (statements, id) in work.iter().zip(10..) {
+        let write = format!("INSERT INTO t VALUES ({id}); INSERT INTO heap VALUES ({id})");
+        run(&mut client, &format!("BEGIN; {write}; {statements}; COMMIT"));
+        assert_eq!(run(&mut client, kinds), "INSERT INSERT", "{statements}");
+    }
+    run(&mut client, "ALTER TABLE t PARTITION BY HASH (id) WITH (partitions = 3)");
+    assert_eq!(run(&mut client, kinds), "");
+}
+
+#[test]
+fn types_are_announced_as_their_writer_saw_them() {
+    let mut pair = Pair::new("CREATE SCHEMA other");
+    let types = "SELECT encode(substr(data, 6), 'escape') FROM pg_logical_slot_get_binary_changes('s', NULL, NULL,
+        'proto_version', '1', 'publication_names', 'p') WHERE get_byte(data, 0) = ascii('Y')";
+    run(&mut pair.target, "CREATE PUBLICATION p FOR ALL TABLES");
+    let [theirs, ours] = [&mut pair.source, &mut pair.target].map(|side| {
+        run(side, "SELECT pg_create_logical_replication_slot('s', 'pgoutput')");
+        run(
+            side,
+            "CREATE EXTENSION citext; CREATE EXTENSION hstore SCHEMA other; CREATE TYPE other.mood AS ENUM ('low');
+            CREATE DOMAIN name_of AS citext; CREATE DOMAIN amount AS int; CREATE DOMAIN amounts AS int[];
+            CREATE TABLE t (a citext, b other.hstore[], c other.mood, d other.mood[], e name_of, f amount, g amount[], h amounts, i int)",
+        );
+        run(side, "INSERT INTO t DEFAULT VALUES");
+        run(side, "DROP TABLE t; DROP DOMAIN amount; ALTER TYPE other.mood SET SCHEMA public");
+        run(side, types)
+    });
+    assert!(ours.contains("citext") && ours == theirs, "{ours}\n{theirs}");
+}
+
+#[test]
+fn generated_columns_are_published_on_request() {
+    let (mut client, partita, _directory) = alone(
+        "ALTER DATABASE postgres SET partita.postgres_version = 18;
+        CREATE TABLE t (a int, b int GENERATED ALWAYS AS (2 * a) STORED, c int GENERATED ALWAYS AS (3 * a) VIRTUAL);
+        ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1);
+        CREATE PUBLICATION p FOR TABLE t WITH (publish_generated_columns = stored)",
+    );
+    let (mut subscriber, _second, _other) = alone("CREATE TABLE t (a int, b int, c int)");
+    subscribe(&mut subscriber, partita.address(), "p");
+    await_rows(&mut subscriber, "TABLE t", "1|2|NULL");
+    run(&mut client, "UPDATE t SET a = 5");
+    await_rows(&mut subscriber, "TABLE t", "5|10|NULL");
 }
