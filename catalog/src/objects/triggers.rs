@@ -127,9 +127,12 @@ impl Trigger {
         self.function == KEY_CHECK
     }
 
-    /// Whether it fires in a session that is a replica, or in one that is not.
+    /// Whether it fires in a session that is a replica, or in one that is not. A replica checks no
+    /// deferrable key or exclusion constraint, because it gets a statement's rows one by one.
     pub fn is_active(&self, is_replica: bool) -> bool {
-        self.is_enabled && self.firing.applies(is_replica)
+        let is_waived =
+            is_replica && self.is_of_key() && self.constraint.is_some_and(|it| it.is_deferrable);
+        self.is_enabled && self.firing.applies(is_replica) && !is_waived
     }
 
     /// As `pg_trigger.tgenabled` shows it.

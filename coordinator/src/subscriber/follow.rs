@@ -4,13 +4,17 @@
 //! again one by one and change by change, which either succeeds or names the change at fault.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::objects::Table;
+use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use publisher::pgoutput::{Change, Message, Relation, Value};
 use publisher::{Event, Lsn, Publisher, Stream, confirmed_position};
+use syntax::ast::RelationName;
 use syntax::statement::Statement;
 use syntax::table::Truncate;
 use tokio::time::Instant;
@@ -54,6 +58,8 @@ struct Follower<'a> {
     /// The relations of which a changed row was missing. Their net effect would fail again.
     lacking: HashSet<u32>,
     pending_bytes: usize,
+    /// The last changed relation of those that are streamed on. No other of them has pending rows.
+    last_streamed: Option<u32>,
     /// The position that is committed, and that of the whole transactions in the open one.
     stored: Lsn,
     reached: Lsn,
@@ -87,6 +93,7 @@ pub(super) async fn follow(
         mappings: BTreeMap::new(),
         lacking: HashSet::new(),
         pending_bytes: 0,
+        last_streamed: None,
         reached: stored,
         last: Lsn::default(),
         is_within: false,
@@ -251,7 +258,7 @@ impl Follower<'_> {
     async fn describe(&mut self, relation: Relation) -> Result<(), Report> {
         if self.relations.get(&relation.id) != Some(&relation) {
             if let Some(Some(mut known)) = self.mappings.remove(&relation.id) {
-                known.pending.write(&mut known.target, self.local).await?;
+                known.pending.write(&known.target, self.local).await?;
             }
             self.relations.insert(relation.id, relation);
         }
@@ -295,7 +302,9 @@ impl Follower<'_> {
             return Ok(());
         }
         let has_triggers = self.mappings[&id].as_ref().is_some_and(|it| it.target.has_triggers);
-        if has_triggers || self.pending_bytes >= PENDING_BYTES_MAX {
+        let is_streamed = self.mappings[&id].as_ref().is_some_and(|it| it.target.is_streamed);
+        let follows_another = is_streamed && self.last_streamed.replace(id) != Some(id);
+        if has_triggers || follows_another || self.pending_bytes >= PENDING_BYTES_MAX {
             self.write_pending().await?;
         }
         let Some(Some(Mapping { target, pending, .. })) = self.mappings.get_mut(&id) else {
@@ -323,21 +332,54 @@ impl Follower<'_> {
     }
 
     async fn truncate(&mut self, relations: &[u32], restarts_identity: bool) -> Result<(), Report> {
-        let mut names = Vec::new();
+        let mut tables = Vec::new();
         for id in relations {
             if self.is_applied(*id).await? {
-                names.extend(self.mappings[id].as_ref().map(|it| it.target.only.clone()));
+                let Relation { schema, name, .. } = &self.relations[id];
+                tables.extend(self.local.state().table_named(schema, name));
             }
         }
-        if names.is_empty() {
+        if tables.is_empty() {
             return Ok(());
         }
         self.write_pending().await?;
+        let name = |table: &Arc<Table>| RelationName {
+            name: self.local.name_of(table),
+            is_only: !table.is_declaratively_partitioned(),
+        };
+        let names = with_emptied_referrers(&self.local.state(), tables).iter().map(name).collect();
         let truncate = Truncate { tables: names, restarts_identity, cascade: false };
         self.local.command(Statement::Truncate(truncate)).await?;
         self.mappings.clear();
         Ok(())
     }
+}
+
+/// Adds the partitioned tables that reference one of these tables, and whose partitions are all
+/// among them. The publisher has truncated those too, but names only tables that have rows.
+fn with_emptied_referrers(state: &CatalogState, mut tables: Vec<Arc<Table>>) -> Vec<Arc<Table>> {
+    let with_partitions = |table: &Arc<Table>| {
+        let is_whole = table.is_declaratively_partitioned();
+        let partitions = if is_whole { state.descendants(table.oid) } else { Vec::new() };
+        partitions.into_iter().chain([Arc::clone(table)]).collect::<Vec<_>>()
+    };
+    let mut waiting: Vec<Arc<Table>> = tables.iter().flat_map(with_partitions).collect();
+    let mut emptied: HashSet<Oid> = waiting.iter().map(|table| table.oid).collect();
+    while let Some(table) = waiting.pop() {
+        for (_, referrer) in state.referencing_rows_of(&table) {
+            if emptied.contains(&referrer.oid) {
+                continue;
+            }
+            let members = with_partitions(referrer);
+            let is_empty =
+                |it: &Arc<Table>| it.is_declaratively_partitioned() || emptied.contains(&it.oid);
+            if members.iter().all(is_empty) {
+                waiting.extend(members.into_iter().filter(|it| emptied.insert(it.oid)));
+                tables.push(Arc::clone(referrer));
+            }
+        }
+    }
+    tables
 }
 
 fn in_context(error: Report, outer: String) -> Report {

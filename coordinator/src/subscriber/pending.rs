@@ -1,6 +1,6 @@
 //! The net effect of changes of one table: keys to delete, and then rows to insert. An updated row
 //! is in both. Two statements thus replace one for each change, and a row that changes often is
-//! written once.
+//! written once. Of a table whose changes are streamed on, only insertions are gathered.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,7 @@ use syntax::ast::{Body, Delete, Expr, Ident, Query, Select, Source};
 use types::copy::{CopyFormat, CopyOptions, CopyWriter};
 
 use super::local::Local;
-use super::target::Target;
+use super::target::{Mapped, Target};
 
 /// Changes that are not written yet.
 #[derive(Default)]
@@ -31,7 +31,8 @@ impl Pending {
         let is_keyed =
             target.is_unique && target.key.iter().all(|at| is_plain(target.columns[*at].ty));
         let row = match change {
-            Change::Insert(row) if !target.columns.is_empty() => row,
+            Change::Insert(row) if !target.written().is_empty() => row,
+            other if target.is_streamed => return Some(other),
             Change::Delete(row) if is_keyed => {
                 self.delete(target.key_of(&row));
                 return None;
@@ -69,15 +70,14 @@ impl Pending {
     /// Whether a change that was given back can be applied before these. It cannot if it takes a
     /// unique value that one of them frees; that fails, and is then applied in order.
     pub(super) fn may_overtake(&self, target: &Target, change: &Change) -> bool {
-        matches!(change, Change::Update { old: None, new }
-            if target.is_unique && !self.by_key.is_empty() && !self.by_key.contains_key(&target.key_of(new)))
+        let Change::Update { old: None, new } = change else { return false };
+        target.is_unique
+            && !target.is_streamed
+            && !self.by_key.is_empty()
+            && !self.by_key.contains_key(&target.key_of(new))
     }
 
-    pub(super) async fn write(
-        &mut self,
-        target: &mut Target,
-        local: &mut Local,
-    ) -> Result<(), Report> {
+    pub(super) async fn write(&mut self, target: &Target, local: &mut Local) -> Result<(), Report> {
         let Self { deleted, rows, .. } = std::mem::take(self);
         if !deleted.is_empty() {
             delete(&deleted, target, local).await?;
@@ -85,14 +85,14 @@ impl Pending {
         let (mut writer, mut data) =
             (CopyWriter::new(CopyOptions::new(CopyFormat::Text)), Vec::new());
         for row in rows.iter().flatten() {
-            let values = target.columns.iter().map(|column| &row[column.at]);
+            let values = target.written().iter().map(|column| &row[column.at]);
             if values.clone().any(|value| *value == Value::Unchanged) {
                 return Err(Report::internal("the publisher has left out a value of a new row"));
             }
             writer.row(values.map(field), &mut data);
         }
         if !data.is_empty() {
-            let names: Vec<String> = target.columns.iter().map(|it| it.name.clone()).collect();
+            let names: Vec<String> = target.written().iter().map(|it| it.name.clone()).collect();
             let mut copy = local.begin_copy(&target.only.name, &names).await?;
             local.push(&mut copy, &data).await?;
             local.end_copy(copy).await?;
@@ -106,8 +106,8 @@ fn is_plain(ty: SqlType) -> bool {
     !ty.is_array && !ty.scalar.is_row()
 }
 
-async fn delete(keys: &[Vec<Value>], target: &mut Target, local: &mut Local) -> Result<(), Report> {
-    let types = target.key_types(local)?;
+async fn delete(keys: &[Vec<Value>], target: &Target, local: &mut Local) -> Result<(), Report> {
+    let columns: Vec<&Mapped> = target.key.iter().map(|at| &target.columns[*at]).collect();
     let names = target.key.iter().map(|at| &target.columns[*at].name);
     let query = match (&target.key[..], names.zip(1..)) {
         ([column], _) => {
@@ -130,15 +130,15 @@ async fn delete(keys: &[Vec<Value>], target: &mut Target, local: &mut Local) -> 
             Body::Delete(Box::new(delete)).into()
         }
     };
-    let prepared =
-        local.prepare(query, types.iter().map(|ty| Some(SqlType::array_of(*ty))).collect())?;
-    let array = |(at, ty): (usize, &SqlType)| {
+    let declared = columns.iter().map(|it| Some(SqlType::array_of(it.compared_as())));
+    let prepared = local.prepare(query, declared.collect())?;
+    let array = |(at, column): (usize, &&Mapped)| {
         keys.iter()
-            .map(|key| local.datum(&key[at], *ty))
+            .map(|key| local.datum(&key[at], column.ty))
             .collect::<Result<_, _>>()
             .map(Datum::Array)
     };
-    let arrays = types.iter().enumerate().map(array).collect::<Result<_, _>>()?;
+    let arrays = columns.iter().enumerate().map(array).collect::<Result<_, _>>()?;
     if local.execute(&prepared, arrays).await? == keys.len() as u64 {
         return Ok(());
     }

@@ -23,9 +23,17 @@ pub(super) struct Mapped {
     /// In the publisher's rows.
     pub(super) at: usize,
     pub(super) name: String,
+    /// Every value is read as this type, so a key is rounded alike when it is stored and searched.
     pub(super) ty: SqlType,
     /// No UPDATE can assign it.
     is_fixed: bool,
+}
+
+impl Mapped {
+    /// The type of a parameter that the column is compared with.
+    pub(super) fn compared_as(&self) -> SqlType {
+        self.ty.without_alias().without_typmod()
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -44,7 +52,9 @@ pub(super) struct Target {
     pub(super) name: String,
     /// Without the tables that inherit from it.
     pub(super) only: RelationName,
+    /// The [written](Self::written) ones, and then those of the key that are generated here.
     pub(super) columns: Vec<Mapped>,
+    written: usize,
     /// The columns that find a row, as indexes into those.
     pub(super) key: Vec<usize>,
     /// Whether an index allows only one row for each such key.
@@ -53,6 +63,8 @@ pub(super) struct Target {
     pub(super) is_complete: bool,
     /// Whether a trigger sees the order of the changes.
     pub(super) has_triggers: bool,
+    /// Whether a replication slot here may pass the changes on, so that they must stay as they are.
+    pub(super) is_streamed: bool,
     /// The number of columns at the publisher.
     width: usize,
     statements: HashMap<Shape, Arc<Prepared>>,
@@ -69,9 +81,21 @@ fn unique_keys(state: &CatalogState, table: &Table) -> Vec<Vec<i16>> {
     keys.chain(of_indexes).filter(|key| !key.is_empty()).collect()
 }
 
+/// Whether a user's slot reads the database, and the stream has the changes of one of these tables.
+fn is_streamed<'a>(state: &CatalogState, mut tables: impl Iterator<Item = &'a Arc<Table>>) -> bool {
+    let mut slots = state.live_slots().filter(|slot| slot.database == state.own_database());
+    slots.any(|slot| slot.consumer.plugin().is_some())
+        && tables.any(|table| state.capture_of(table).is_captured)
+}
+
 impl Target {
-    pub(super) fn new(local: &Local, table: &Table, relation: &Relation) -> Result<Self, Report> {
+    pub(super) fn new(
+        local: &Local,
+        table: &Arc<Table>,
+        relation: &Relation,
+    ) -> Result<Self, Report> {
         let (name, mut columns, mut identity) = (local.name_of(table), Vec::new(), Vec::new());
+        let mut generated = Vec::new();
         let is_stored = |column: &&Column| column.generated != Some(Generated::Stored);
         for (at, (published, is_identity)) in relation.columns.iter().enumerate() {
             let Some(column) = table.column_named(published) else {
@@ -86,6 +110,21 @@ impl Target {
                 identity.extend(is_identity.then_some((column, columns.len())));
                 let is_fixed = column.generated == Some(Generated::IdentityAlways);
                 columns.push(Mapped { at, name: published.clone(), ty: column.ty, is_fixed });
+            } else if *is_identity {
+                generated.push((at, column));
+            }
+        }
+        // A generated column helps to find a row, unless all that it is computed from is compared.
+        let written = columns.len();
+        if identity.len() < written {
+            for (at, column) in generated {
+                identity.push((column, columns.len()));
+                columns.push(Mapped {
+                    at,
+                    name: column.name.clone(),
+                    ty: column.ty,
+                    is_fixed: false,
+                });
             }
         }
         let of_identity = |attnum: &i16| {
@@ -103,12 +142,19 @@ impl Target {
             only: RelationName { name, is_only: !is_partitioned },
             is_unique: unique.is_some(),
             key: unique.unwrap_or_else(|| identity.iter().map(|(_, at)| *at).collect()),
-            is_complete: table.visible_columns().filter(is_stored).count() == columns.len(),
-            has_triggers: triggers.any(|trigger| trigger.is_active(true)),
+            is_complete: table.visible_columns().filter(is_stored).count() == written,
+            has_triggers: triggers.any(|trigger| trigger.is_active(true) && !trigger.is_of_key()),
+            is_streamed: is_streamed(&local.state(), partitions.iter().chain([table])),
             width: relation.columns.len(),
             statements: HashMap::new(),
             columns,
+            written,
         })
+    }
+
+    /// The columns that take the publisher's values.
+    pub(super) fn written(&self) -> &[Mapped] {
+        &self.columns[..self.written]
     }
 
     /// Refuses a change that does not fit the relation's description.
@@ -170,8 +216,8 @@ impl Target {
             Change::Update { old, new } => (old.as_ref().unwrap_or(new), new),
         };
         let is_sent = |column: &usize| new[self.columns[*column].at] != Value::Unchanged;
-        let sent: Vec<usize> = (0..self.columns.len()).filter(is_sent).collect();
-        let is_whole = sent.len() == self.columns.len();
+        let sent: Vec<usize> = (0..self.written).filter(is_sent).collect();
+        let is_whole = sent.len() == self.written;
         let fixed: Vec<usize> =
             sent.iter().copied().filter(|at| self.columns[*at].is_fixed).collect();
         if sent.is_empty() || self.run(local, Shape::Update(sent), old, new).await? {
@@ -199,11 +245,6 @@ impl Target {
         self.run(local, Shape::Insert, new, new).await
     }
 
-    /// The types as which the values of the key are compared.
-    pub(super) fn key_types(&mut self, local: &Local) -> Result<Vec<SqlType>, Report> {
-        Ok(self.statement(local, &Shape::Delete)?.bound.parameters.clone())
-    }
-
     async fn run(
         &mut self,
         local: &mut Local,
@@ -213,21 +254,22 @@ impl Target {
     ) -> Result<bool, Report> {
         let prepared = self.statement(local, &shape)?;
         let (of_new, of_old) = self.parameters(&shape);
-        let value = |row: &'_ Row, column: usize| row[self.columns[column].at].clone();
+        let value = |row: &'_ Row, column: usize| {
+            let column = &self.columns[column];
+            local.datum(&row[column.at], column.ty)
+        };
         let values = of_new
             .into_iter()
             .map(|it| value(new, it))
             .chain(of_old.iter().map(|it| value(old, *it)));
-        let parameters =
-            values.zip(&prepared.bound.parameters).map(|(value, ty)| local.datum(&value, *ty));
-        let parameters = parameters.collect::<Result<_, _>>()?;
+        let parameters = values.collect::<Result<_, _>>()?;
         Ok(local.execute(&prepared, parameters).await? > 0)
     }
 
     /// The columns whose new values a statement takes, and then those whose old ones it takes.
     fn parameters(&self, shape: &Shape) -> (Vec<usize>, &[usize]) {
         match shape {
-            Shape::Insert => ((0..self.columns.len()).collect(), &[]),
+            Shape::Insert => ((0..self.written).collect(), &[]),
             Shape::Update(sent) => (sent.clone(), &self.key),
             Shape::Delete => (Vec::new(), &self.key),
             Shape::Differs(column) => (vec![*column], &self.key),
@@ -255,7 +297,7 @@ impl Target {
         let (mut conditions, mut assignments) = (Vec::new(), Vec::new());
         let text = |value: Expr| value.cast(TypeName::built_in("text"));
         for column in old.iter().map(|at| &columns[*at]) {
-            declared.push((!self.is_unique).then_some(column.ty));
+            declared.push(Some(if self.is_unique { column.compared_as() } else { column.ty }));
             let (own, given) = (Expr::column([&column.name]), Expr::parameter(declared.len()));
             conditions.push(if self.is_unique {
                 own.binary("=", given)
@@ -284,9 +326,9 @@ impl Target {
         let condition = Expr::all(conditions);
         let query = match shape {
             Shape::Insert => {
-                let names = columns.iter().map(|it| Ident::new(&it.name)).collect();
-                let row = (!columns.is_empty())
-                    .then(|| Query::values((1..=columns.len()).map(Expr::parameter)));
+                let names = self.written().iter().map(|it| Ident::new(&it.name)).collect();
+                let row = (self.written > 0)
+                    .then(|| Query::values((1..=self.written).map(Expr::parameter)));
                 Query::insert(
                     only.name.clone(),
                     names,

@@ -323,3 +323,65 @@ fn statements_answer_as_in_postgresql() {
     assert_eq!(refusal(&mut pair.target, "DROP DATABASE other").code, "55006");
     run(&mut pair.target, "DROP SUBSCRIPTION t; DROP ROLE chief");
 }
+
+#[test]
+fn rows_are_found_by_rounded_keys_and_pass_deferrable_constraints() {
+    let mut pair = Pair::new(
+        "CREATE TABLE booking (id int PRIMARY KEY, n int UNIQUE DEFERRABLE, during int4range, EXCLUDE USING gist (during WITH &&) DEFERRABLE);
+        ALTER TABLE booking ADD filler text; ALTER TABLE booking ALTER filler SET STORAGE EXTERNAL;
+        CREATE TABLE batch (id int PRIMARY KEY);
+        CREATE TABLE line (id int PRIMARY KEY, batch int REFERENCES batch) PARTITION BY LIST (id);
+        CREATE TABLE line_rest PARTITION OF line DEFAULT;
+        CREATE TABLE unused (line int REFERENCES line) PARTITION BY LIST (line)",
+    );
+    let tables = |time: &str, number: &str| {
+        format!(
+            "CREATE TABLE one (k {time} PRIMARY KEY, v int);
+            CREATE TABLE two (a {number}, b {time}, v int, PRIMARY KEY (a, b));
+            CREATE TABLE whole (k {number}, v int); ALTER TABLE whole REPLICA IDENTITY FULL"
+        )
+    };
+    run(&mut pair.source, &tables("time", "numeric"));
+    run(&mut pair.target, &tables("time(1)", "numeric(4, 1)"));
+    run(
+        &mut pair.source,
+        "INSERT INTO booking SELECT i, i, int4range(i, i + 1), repeat('x', 9000) FROM generate_series(1, 4) i;
+        INSERT INTO one SELECT time '10:00:00.123' + i * interval '1 s', i FROM generate_series(1, 2) i;
+        INSERT INTO two SELECT v + 0.26, k, v FROM one; INSERT INTO whole SELECT a, v FROM two;
+        INSERT INTO batch VALUES (1); INSERT INTO line VALUES (1, 1)",
+    );
+    pair.subscribe("p");
+    pair.catch_up();
+    run(&mut pair.source, "UPDATE booking SET n = n + 1, during = int4range(id + 1, id + 2)");
+    run(&mut pair.source, "TRUNCATE batch CASCADE");
+    pair.assert_equal(&["booking", "batch", "line"]);
+    for table in ["one", "two", "whole"] {
+        run(
+            &mut pair.source,
+            &format!("DELETE FROM {table} WHERE v = 1; UPDATE {table} SET v = 7"),
+        );
+        pair.catch_up();
+        assert_eq!(run(&mut pair.target, &format!("SELECT v FROM {table}")), "7", "{table}");
+    }
+}
+
+#[test]
+fn changes_are_passed_on_as_they_came() {
+    let mut pair = Pair::new(
+        "CREATE TABLE item (id int PRIMARY KEY, v int); CREATE TABLE outbox (id int PRIMARY KEY, about regclass)",
+    );
+    pair.subscribe("p");
+    run(&mut pair.source, "INSERT INTO item VALUES (1, 1)");
+    pair.catch_up();
+    for side in [&mut pair.source, &mut pair.target] {
+        run(side, "SELECT pg_create_logical_replication_slot('onward', 'test_decoding')");
+    }
+    run(
+        &mut pair.source,
+        "UPDATE item SET v = 2; INSERT INTO outbox VALUES (1, 'item'), (2, 'outbox'); INSERT INTO item VALUES (2, 2);
+        INSERT INTO outbox VALUES (3); UPDATE item SET id = 3 WHERE id = 1; DELETE FROM outbox WHERE id = 1",
+    );
+    pair.catch_up();
+    let changes = "SELECT data FROM pg_logical_slot_get_changes('onward', NULL, NULL) WHERE data LIKE 'table%'";
+    assert_eq!(run(&mut pair.target, changes), run(&mut pair.source, changes));
+}
