@@ -12,10 +12,10 @@ pub struct StorageHints {
     pub replica_identity: ReplicaIdentity,
     pub clustered_on: Option<Oid>,
     pub columns: Vec<ColumnHints>,
-    /// How often it was detached from a partitioned table. Views of that table have missed its
-    /// changes meanwhile.
-    #[serde(default)]
-    pub detachments: u32,
+    /// How often its rows have changed in a way that incremental views do not find in the stream:
+    /// it was detached from a partitioned table, or rewritten with new values.
+    #[serde(default, rename = "detachments")]
+    pub unnoted_changes: u32,
     /// What the parameter `expire_at` means. Formats 10 to 13 have only its text.
     #[serde(default)]
     pub expiry: Option<Stored>,
@@ -42,6 +42,11 @@ pub struct ColumnHints {
 }
 
 impl StorageHints {
+    /// Makes the incremental views over the table rebuild themselves.
+    pub fn count_unnoted_change(&mut self) {
+        self.unnoted_changes = self.unnoted_changes.wrapping_add(1);
+    }
+
     /// Those of a column, which are added if it has none.
     pub fn column_mut(&mut self, attnum: i16) -> &mut ColumnHints {
         let at =

@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use catalog::objects::Table;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
+use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use common::user_types::LookupLog;
 use compiler::bound::{Bound, BoundRules, BoundStatement, OutputColumn};
@@ -84,7 +85,7 @@ pub struct Binding {
     pub(crate) has_triggers: bool,
     /// The role whose privileges it is bound with.
     pub role: Oid,
-    /// Why that role may not run it.
+    /// Why that role may not run it, or why nobody can yet.
     pub denied: Option<Report>,
     footprint: OnceLock<Footprint>,
     pub(crate) usage: Usage,
@@ -125,6 +126,7 @@ impl Binding {
             denied.or_else(|| session.settings.restricted_view(view.state(), &bound.accesses));
         let denied =
             denied.or_else(|| privileges::refused_function(view.state(), session.role(), &bound));
+        let denied = denied.or_else(|| unpopulated(&bound));
         let read = bound.accesses.relations.iter().map(|access| access.relation);
         let is_incremental =
             |oid: &Oid| view.state().table_ref(*oid).is_some_and(Table::is_incremental);
@@ -197,6 +199,15 @@ impl Binding {
     }
 }
 
+/// 55000 for a statement that would read a materialized view without data.
+fn unpopulated(bound: &Bound) -> Option<Report> {
+    let runs = !matches!(bound.statement, BoundStatement::Explain { analyze: false, .. });
+    let name = bound.accesses.unpopulated.as_ref().filter(|_| runs)?;
+    let message = format!("materialized view \"{name}\" has not been populated");
+    let report = Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    Some(report.with_hint("Use the REFRESH MATERIALIZED VIEW command."))
+}
+
 impl Prepared {
     /// Pairs a binding with a state of the catalog in which it holds.
     pub fn new(view: Arc<SchemaView>, binding: Arc<Binding>) -> Self {
@@ -256,7 +267,8 @@ impl Prepared {
                 .relations
                 .retain(|access| access.kind != compiler::accesses::AccessKind::Insert);
             binding.denied =
-                privileges::refusal(self.view.state(), session.role(), &binding.bound.accesses);
+                privileges::refusal(self.view.state(), session.role(), &binding.bound.accesses)
+                    .or_else(|| unpopulated(&binding.bound));
         }
     }
 

@@ -3,15 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use catalog::objects::Table;
 use catalog::objects::streams::{Consumer, Position, Slot};
 use catalog::state::CatalogState;
 use catalog::state::streams::StreamChange;
 use changes::slots::{Held, Wish, is_of_connection, position_at, propose};
+use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid, Timestamp};
 use common::sqlstate::SqlState;
+use executor::routine_calls::answering;
 use executor::session::SessionState;
+use executor::session::definer::AsOwner;
 use executor::transaction_control::end_implicit;
 use partition::range::KeyRange;
 use rpc::worker_api::Precondition;
@@ -286,22 +290,18 @@ impl Step<'_> {
     async fn clear(&mut self, table: Oid) -> Result<(), Report> {
         let mut left = KeyRange::all();
         loop {
-            let (target, mut writes) = (self.target(table)?, WriteSet::default());
+            let target = self.target(table)?;
             let rows =
                 Access::of(self.session).rows(&target.table, &left, (CLEARED_ROWS, false)).await?;
             let Some((last, _)) = rows.last() else { return Ok(()) };
             left.lo = successor(last);
+            let mut removed = Vec::with_capacity(rows.len());
             for (key, row) in rows {
                 if table != self.store.oid || !is_progress(self.store, &key)? {
-                    target.add_delete(
-                        &mut writes,
-                        key,
-                        &target.decode(&row.row)?,
-                        Precondition::None,
-                    )?;
+                    removed.push((key, target.decode(&row.row)?));
                 }
             }
-            self.write(&target, writes).await?;
+            self.write_rows(&target, removed, false).await?;
         }
     }
 
@@ -310,24 +310,42 @@ impl Step<'_> {
             sum.correction(self.session, self.store, true).await?;
         // A unique index may see a value pass from one row to another.
         for (rows, is_added) in [(removed, false), (added, true)] {
-            let (view, mut writes) =
-                (self.target(self.program.sources.view.oid)?, WriteSet::default());
+            let view = self.target(self.program.sources.view.oid)?;
+            let mut keyed = Vec::with_capacity(rows.len());
             for (row, id) in rows {
                 let row = view.stored(row, Some(id));
-                match is_added {
-                    true => view.add_insert(&mut writes, view.key(&row)?, &row)?,
-                    false => {
-                        view.add_delete(&mut writes, view.key(&row)?, &row, Precondition::None)?
-                    }
-                }
+                keyed.push((view.key(&row)?, row));
             }
-            self.write(&view, writes).await?;
+            self.write_rows(&view, keyed, is_added).await?;
         }
         let (store, mut writes) = (self.target(self.store.oid)?, WriteSet::default());
         for (key, value) in entries {
             put((&mut writes, &store), (&key, value), Precondition::None)?;
         }
         self.write(&store, writes).await
+    }
+
+    /// Adds or removes stored rows. The functions that an index calls run as the view's owner.
+    async fn write_rows(
+        &mut self,
+        target: &TargetTable,
+        rows: Vec<(Bytes, Vec<Datum>)>,
+        is_added: bool,
+    ) -> Result<(), Report> {
+        let mut writes = WriteSet::default();
+        let mut add = |(key, row): &(Bytes, Vec<Datum>)| match is_added {
+            true => target.add_insert(&mut writes, key.clone(), row),
+            false => target.add_delete(&mut writes, key.clone(), row, Precondition::None),
+        };
+        if target.calls_routines {
+            let mut owner = AsOwner::of(self.session, target.table.oid)?;
+            for row in &rows {
+                answering(&mut owner, target, |_| add(row)).await?;
+            }
+        } else {
+            rows.iter().try_for_each(add)?;
+        }
+        self.write(target, writes).await
     }
 
     async fn put_progress(

@@ -10,13 +10,14 @@ use changes::round::{Event, Round, members};
 use changes::tables::{Tables, row_of};
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::{Oid, RelationId, Timestamp};
+use common::ids::{FIRST_USER_OID, Oid, RelationId, Timestamp};
 use common::types::SqlType;
+use rpc::stream_api::DESCRIBED_TYPES_PROTOCOL;
 use schema::notes::{Entry, Note, NotedTable};
 use txn::coordinator::Coordinator;
 
 use crate::definition::{refuse, refused};
-use crate::store::{Digest, digest};
+use crate::store::{Digest, digest, packed};
 use crate::weighted::Weighted;
 
 /// Of the way in which a query's keys and aggregates are numbered. A state of another is rebuilt.
@@ -98,10 +99,14 @@ impl Sources {
                     .push(Member { source, attnums: attnums.collect() });
                 storages.push(table.storage);
                 described.extend(
-                    [table.oid.0, table.hints.detachments].map(u32::to_be_bytes).as_flattened(),
+                    [table.oid.0, table.hints.unnoted_changes].map(u32::to_be_bytes).as_flattened(),
                 );
             }
             tables.push(Source { oid: used.relation, columns });
+        }
+        // All nodes must compute the same fingerprint.
+        if state.all_speak(DESCRIBED_TYPES_PROTOCOL) {
+            described.extend(definitions(state, &view, &tables));
         }
         Self {
             view,
@@ -154,6 +159,23 @@ impl Sources {
 
 fn needed(table: &Table, used: &ViewUse) -> Vec<Column> {
     used.needed.iter().filter_map(|attnum| table.column(*attnum).cloned()).collect()
+}
+
+/// The user-defined types and text search objects that a view's rows depend on, encoded. A new
+/// label, attribute or mapping changes what the query makes of values that stay as they are stored.
+fn definitions(state: &CatalogState, view: &Table, tables: &[Source]) -> Vec<u8> {
+    let named: Vec<Oid> =
+        view.materialized.iter().flat_map(|it| it.query.definition.named()).collect();
+    let columns = tables.iter().flat_map(|table| &table.columns).chain(view.visible_columns());
+    let of_query = named.iter().filter_map(|oid| state.user_types().value_type(*oid));
+    let types = columns.map(|column| column.ty).chain(of_query).map(SqlType::without_alias);
+    let mut encoded: Vec<u8> =
+        types.filter(|ty| ty.oid() >= FIRST_USER_OID).flat_map(|ty| packed(&ty)).collect();
+    // A configuration depends on its dictionaries, which the query does not name.
+    if state.search_objects().any(|object| named.contains(&object.oid)) {
+        encoded.extend(state.search_objects().flat_map(|object| packed(&object.kind)));
+    }
+    encoded
 }
 
 fn has_row_security(state: &CatalogState, table: Oid) -> bool {

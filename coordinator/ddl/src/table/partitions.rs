@@ -404,7 +404,7 @@ pub(super) async fn detach(
     redefine(session, table.oid, |table, context| {
         inherits::leave(table, &parent)?;
         table.partition_bound = None;
-        table.hints.detachments = table.hints.detachments.wrapping_add(1);
+        table.hints.count_unnoted_change();
         // A snapshot from before has the partition's rows in the table
         // ([`query::access::table_tree`]).
         Ok(vec![Change::PutPartitionMap(with_next_epochs(&context.state, &parent)?)])

@@ -87,9 +87,14 @@ pub(crate) async fn rewrite_into(
     changes.extend(hidden.indexes.iter().map(|(_, index)| Change::CreateIndex(index.clone())));
     changes.extend(hidden.maps.iter().cloned().map(Change::PutPartitionMap));
     propose_now(session, &changes).await?;
-    let count = fill(session, &old, &hidden.table, &rewrite)
-        .await
-        .map_err(|error| named_as(error, &hidden, &old.name))?;
+    // An unpopulated view has no rows, and its query may not be able to run yet.
+    let count = if rewrite.table.materialized.as_ref().is_some_and(|view| !view.is_populated) {
+        0
+    } else {
+        fill(session, &old, &hidden.table, &rewrite)
+            .await
+            .map_err(|error| named_as(error, &hidden, &old.name))?
+    };
     propose_now(session, &exchange(&old, &hidden, rewrite)).await?;
     Ok(count)
 }
@@ -319,6 +324,9 @@ fn exchange(old: &Table, hidden: &Hidden, rewrite: Rewrite) -> Vec<Change> {
     }
     let mut table = Table { storage: hidden.table.storage, ..rewrite.table };
     table.indexes.retain(|oid| !rewrite.dropped.contains(oid));
+    if !rewrite.values.is_empty() || !rewrite.fresh.is_empty() {
+        table.hints.count_unnoted_change();
+    }
     changes.push(Change::AlterTable(table));
     changes.push(Change::DropTable(hidden.table.oid));
     changes.extend(rewrite.more);

@@ -97,7 +97,7 @@ async fn refill(session: &mut SessionState, oid: Oid, with_data: bool) -> Result
     let is_incremental = session.state().table(oid).is_some_and(|view| view.is_incremental());
     let counted =
         if is_incremental && with_data { Some(views::count(session, oid).await?) } else { None };
-    let filter = (!with_data || is_incremental).then(|| false.into());
+    let filter = is_incremental.then(|| false.into());
     let source = Select { filter, ..Select::of([Expr::star(None)]) }
         .reading(Source::table(ObjectName::new([defining_query(oid)])));
     let written = rewrite::rewrite(session, oid, |_, old| {

@@ -119,12 +119,10 @@ impl Compiler<'_> {
         Relation { columns: plan.names().into_iter().zip(types).map(output).collect(), plan }
     }
 
-    /// Refuses to read a materialized view that has not been filled, or to lock rows in one.
+    /// Notes a materialized view that has not been filled, and refuses to lock rows in any.
     fn check_materialized(&self, info: &RelationInfo) -> Result<()> {
         if info.view.as_ref().is_some_and(|view| !view.is_populated) {
-            let message = format!("materialized view \"{}\" has not been populated", info.name);
-            let report = Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
-            return Err(report.with_hint("Use the REFRESH MATERIALIZED VIEW command.").into());
+            self.accesses.borrow_mut().unpopulated.get_or_insert_with(|| info.name.clone());
         }
         if self.locks_rows.get() {
             let message = format!("cannot lock rows in materialized view \"{}\"", info.name);

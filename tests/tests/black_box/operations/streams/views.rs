@@ -290,3 +290,57 @@ fn maintenance_reads_only_what_the_owner_may() {
         "42501"
     );
 }
+
+#[test]
+fn new_values_and_new_meanings_of_stored_values_rebuild_the_view() {
+    let (mut client, _partita, _directory) = alone(
+        "CREATE TYPE mood AS ENUM ('low', 'high'); CREATE TYPE pair AS (a int, b int);
+        CREATE TEXT SEARCH CONFIGURATION own (COPY = english);
+        CREATE TABLE t (id int PRIMARY KEY, n int, twice int GENERATED ALWAYS AS (2 * n) STORED, m mood, p pair, body text);
+        INSERT INTO t (id, n, m, p, body) SELECT i, i, 'low', (1, i)::pair, 'the cats' FROM generate_series(1, 9) i",
+    );
+    let queries = [
+        "SELECT sum(twice) FROM t",
+        "SELECT m::text, count(*) FROM t GROUP BY 1",
+        "SELECT p, count(*) FROM t GROUP BY p",
+        "SELECT id, to_tsvector('own', body) FROM t",
+    ];
+    for (at, query) in queries.iter().enumerate() {
+        create(&mut client, &format!("v{at}"), query);
+    }
+    for change in [
+        "ALTER TABLE t ALTER twice SET EXPRESSION AS (100 * n)",
+        "ALTER TABLE t ALTER twice SET EXPRESSION AS (n); DELETE FROM t WHERE id = 1; ALTER TABLE t ALTER twice SET EXPRESSION AS (100 * n)",
+        "ALTER TABLE t ALTER n TYPE bigint USING n + 5",
+        "ALTER TYPE mood RENAME VALUE 'low' TO 'sad'",
+        "ALTER TYPE pair ADD ATTRIBUTE c int",
+        "ALTER TYPE pair DROP ATTRIBUTE b",
+        "ALTER TEXT SEARCH CONFIGURATION own ALTER MAPPING FOR asciiword WITH simple",
+    ] {
+        run(&mut client, change);
+        run(&mut client, "DELETE FROM t WHERE id = (SELECT max(id) FROM t)");
+        for (at, query) in queries.iter().enumerate() {
+            assert_exact(&mut client, &format!("v{at}"), query);
+            await_stored_rows(&mut client, &format!("v{at}"), query);
+        }
+    }
+}
+
+#[test]
+fn the_functions_of_an_index_run_as_the_owner_of_the_view() {
+    let (mut client, _partita, _directory) = alone(
+        "CREATE ROLE keeper; GRANT CREATE ON SCHEMA public TO keeper; SET ROLE keeper;
+        CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2);
+        CREATE FUNCTION checked(int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS
+            'BEGIN ASSERT current_user = ''keeper''; RETURN $1 % 10; END'",
+    );
+    let query = "SELECT id FROM t";
+    create(&mut client, "v", query);
+    run(&mut client, "CREATE UNIQUE INDEX ON v (checked(id))");
+    for change in ["INSERT INTO t VALUES (3)", "UPDATE t SET id = id + 10", "TRUNCATE t"] {
+        run(&mut client, change);
+        await_stored_rows(&mut client, "v", query);
+    }
+    run(&mut client, "INSERT INTO t VALUES (1), (11)");
+    await_rows(&mut client, "SELECT error ~ 'duplicate key' FROM partita.incremental_views", "t");
+}
