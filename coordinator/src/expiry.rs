@@ -1,242 +1,209 @@
 //! Deletes the rows whose `expire_at` has passed, on the coordinator whose job that is.
 //!
-//! A *pass* over a table finds the keys of such rows, and then deletes them in batches. Each batch
-//! is an ordinary DELETE in its own transaction, run as the table's owner. It skips locked rows,
-//! and evaluates the expression again under the lock.
+//! | module | contents |
+//! | --- | --- |
+//! | this one | when each table gets a pass |
+//! | `pass` | one pass over a table: its batches, and what becomes of those that fail |
+//! | `statements` | the query that finds expired rows, and the DELETE of a batch |
+//!
+//! **No table holds up another.** Each pass is a task with its own session. The next one begins
+//! when the last has ended, or has run for [`PATIENCE`]. If [`PASSES_MAX`] are running and a table
+//! is due, a pass that has used up its *turn* is cancelled, whatever it is waiting for.
 
-use std::collections::BTreeMap;
+mod pass;
+mod statements;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use catalog::objects::Table;
-use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
-use common::types::SqlType;
-use executor::execute::Origin;
-use executor::prepared::Prepared;
-use executor::result::{RowReader, StatementResult};
-use executor::session::SessionState;
-use executor::session::definer::AsOwner;
-use executor::transaction_control::end_implicit;
+use common::ids::{CatalogVersion, Oid};
+use common::tasks::interrupt::{Signal, Task};
 use futures::FutureExt;
-use syntax::ast::{
-    Expr, Kind, LockClause, LockPolicy, ObjectName, Query, RelationName, RowLockStrength, Select,
-    Source, TypeName,
-};
-use syntax::parse::ParsedStatement;
-use syntax::variables::OfDefinition;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use views::programs::database_of;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
+use self::pass::{Outcome, PAUSE_MIN, Pace};
 use crate::dispatcher::Dispatcher;
-use crate::own_session::{OwnSession, is_transient};
 
-/// Between two passes over a table. Within these bounds, finding its rows takes at most one part in
-/// [`IDLE_FACTOR`] of the time.
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(3_600);
-const IDLE_FACTOR: u32 = 100;
-const PASS_ROWS: usize = 100_000;
-const BATCH_ROWS: usize = 500;
-/// The same in a table without a key, where each batch is a scan.
-const SCANNED_BATCH_ROWS: usize = 10_000;
-/// The failed statements after which a pass ends.
-const FAILURES_MAX: u32 = 200;
+const PASSES_MAX: usize = 8;
+const PATIENCE: Duration = Duration::from_millis(500);
+/// A table's turn doubles each time that it was too short, so that a slow table gets done too.
+const TURN_MIN: Duration = Duration::from_secs(5);
+const TURN_MAX: Duration = Duration::from_secs(600);
+/// A cancelled table pauses for so many of its turns.
+const TURNS_PAUSED: u32 = 4;
 
-/// The statements of a pass.
-struct Pass {
-    /// Its rows are keys.
-    find: Arc<Prepared>,
-    /// It has an array of values for each column of the key.
-    delete: Arc<Prepared>,
-    batch_rows: usize,
+/// The passes of one coordinator.
+struct Scheduler {
+    dispatcher: Arc<Dispatcher>,
+    pace: Arc<Pace>,
+    /// The schema that `tables` is from; `None` while no rows are to expire here.
+    schema: Option<CatalogVersion>,
+    tables: BTreeMap<Oid, Expiring>,
+    /// The tables without a running pass, by the time of their next one.
+    queue: BTreeSet<(Instant, Oid)>,
+    /// The oldest comes first.
+    running: Vec<Running>,
+}
+
+/// What earlier passes have learned of one definition of a table.
+struct Expiring {
+    table: Arc<Table>,
+    turn: Duration,
+    /// See [`Outcome::passed_over`].
+    passed_over: usize,
+    /// The message of the error that has kept rows.
+    failure: Option<String>,
+}
+
+/// A pass, which is cancelled when this is dropped.
+struct Running {
+    table: Oid,
+    began: Instant,
+    turn_ends: Instant,
+    task: JoinHandle<Option<Outcome>>,
+    _stop: DropGuard,
+}
+
+/// Also ends a pass whose triggers compute without ever waiting.
+struct Cancellation(CancellationToken);
+
+impl Signal for Cancellation {
+    fn is_raised(&self) -> bool {
+        self.0.is_cancelled()
+    }
 }
 
 /// Runs until it is stopped.
 pub(crate) async fn run(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
-    let (coordinator, mut due) =
-        (&dispatcher.coordinator, BTreeMap::<Oid, (Arc<Table>, Instant)>::new());
+    let (pace, tables, queue, running) = Default::default();
+    let mut scheduler = Scheduler { dispatcher, pace, schema: None, tables, queue, running };
     let rounds = async {
         loop {
-            if due.values().all(|(_, at)| *at > Instant::now()) {
-                rpc::beat::beat(PAUSE_MIN).await;
-            }
-            let (state, mut known) = (coordinator.state(), std::mem::take(&mut due));
-            if state.restore().is_some() || state.cluster_settings().expiry_rate == 0 {
-                continue;
-            }
-            // The publisher deletes those.
-            let subscribed = || state.subscriptions().flat_map(|it| &it.tables).map(|it| it.table);
-            let is_own = |table: &&Arc<Table>| {
-                coordinator.is_caretaker() && subscribed().all(|it| it != table.oid)
+            scheduler.follow_catalog();
+            let next = scheduler.begin_due_pass();
+            let waiting = async {
+                match next.filter(|at| *at < Instant::now() + PAUSE_MIN) {
+                    Some(at) => tokio::time::sleep_until(at).await,
+                    None => rpc::beat::beat(PAUSE_MIN).await,
+                }
             };
-            for table in state.expiring_tables().filter(is_own) {
-                let later = known
-                    .remove(&table.oid)
-                    .filter(|(same, at)| same == table && *at > Instant::now());
-                let at = match later {
-                    Some((_, at)) => at,
-                    None => pass(&dispatcher, table).boxed().await,
-                };
-                due.insert(table.oid, (Arc::clone(table), at));
+            tokio::select! {
+                biased;
+                (table, outcome) = next_ended(&mut scheduler.running) => {
+                    scheduler.note(table, outcome);
+                }
+                () = waiting => {}
             }
         }
     };
     stop.run_until_cancelled(rounds).await;
 }
 
-/// Answers when the next one is due.
-async fn pass(dispatcher: &Arc<Dispatcher>, table: &Table) -> Instant {
-    let mut pause = PAUSE_MIN;
-    let work = async {
-        let Some((database, _)) = database_of(&dispatcher.coordinator, table.oid) else {
-            return Ok(());
-        };
-        let (own, mut session) =
-            OwnSession::open(dispatcher, &database, "partita row expiry").await?;
-        own.run(expire(&mut session, table, &mut pause).boxed()).await
-    };
-    let done = std::panic::AssertUnwindSafe(work).catch_unwind().await;
-    if let Err(error) = done.unwrap_or_else(|_| Err(Report::internal("a pass has panicked"))) {
-        tracing::warn!(table = table.name, %error, "expired rows could not be deleted");
-        pause = pause.max(if is_transient(&error) { PAUSE_MIN } else { 15 * PAUSE_MIN });
-    }
-    Instant::now() + pause
-}
-
-async fn expire(
-    session: &mut SessionState,
-    table: &Table,
-    pause: &mut Duration,
-) -> Result<(), Report> {
-    // It gives way to users, also where a foreign key or a trigger meets their locks.
-    session.settings.set("lock_timeout", "1s")?;
-    let session = &mut *AsOwner::of(session, table.oid)?;
-    let (pass, began) = (Pass::new(session, table)?, Instant::now());
-    let keys = pass.find(session).await?;
-    *pause = (began.elapsed() * IDLE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
-    let (mut batches, mut failures, mut outcome) =
-        (keys.chunks(pass.batch_rows).rev().collect::<Vec<_>>(), 0, Ok(()));
-    let mut deleted = 0;
-    while let Some(batch) = batches.pop().filter(|_| failures < FAILURES_MAX) {
-        let (state, began) = (session.state(), Instant::now());
-        let rate = u32::try_from(session.coordinator.state().cluster_settings().expiry_rate)
-            .unwrap_or(u32::MAX);
-        if rate == 0 || state.table(table.oid).is_none_or(|now| now.expiry() != table.expiry()) {
-            break;
-        }
-        let (batch, rest) = batch.split_at(batch.len().min(rate as usize));
-        batches.extend((!rest.is_empty()).then_some(rest));
-        match pass.delete(session, batch).await {
-            Ok(rows) => {
-                deleted += rows;
-                tokio::time::sleep_until(began + Duration::from_secs(rows.into()) / rate).await;
+/// Takes the first pass that ends.
+async fn next_ended(running: &mut Vec<Running>) -> (Oid, Outcome) {
+    let (at, ended) = std::future::poll_fn(|context| {
+        for (at, pass) in running.iter_mut().enumerate() {
+            if let Poll::Ready(ended) = pass.task.poll_unpin(context) {
+                return Poll::Ready((at, ended));
             }
-            // One row that is still referenced must not keep the others.
-            Err(_) if batch.len() > 1 => {
-                batches.extend(batch.chunks(batch.len().div_ceil(2)).rev())
+        }
+        Poll::Pending
+    })
+    .await;
+    let panicked = || Outcome::failed(Report::internal("a pass has panicked"));
+    (running.remove(at).table, ended.ok().flatten().unwrap_or_else(panicked))
+}
+
+impl Scheduler {
+    /// Forgets the tables that have changed or gone, with their passes. New ones are due at once.
+    fn follow_catalog(&mut self) {
+        let coordinator = &self.dispatcher.coordinator;
+        let state = coordinator.state();
+        let is_working = state.restore().is_none()
+            && state.cluster_settings().expiry_rate != 0
+            && coordinator.is_caretaker();
+        let schema = is_working.then(|| state.schema_version());
+        if std::mem::replace(&mut self.schema, schema) == schema {
+            return;
+        }
+        let tables = &mut self.tables;
+        tables.retain(|oid, known| is_working && state.table(*oid).as_ref() == Some(&known.table));
+        self.queue.retain(|(_, table)| tables.contains_key(table));
+        self.running.retain(|pass| tables.contains_key(&pass.table));
+        coordinator.counters.failing_expiry.lock().retain(|table| tables.contains_key(table));
+        for table in state.expiring_tables().filter(|_| is_working) {
+            tables.entry(table.oid).or_insert_with(|| {
+                self.queue.insert((Instant::now(), table.oid));
+                Expiring { table: Arc::clone(table), turn: TURN_MIN, passed_over: 0, failure: None }
+            });
+        }
+    }
+
+    /// Begins the pass that is due first, if it may. Answers when to look again.
+    fn begin_due_pass(&mut self) -> Option<Instant> {
+        let (queued, oid) = *self.queue.first()?;
+        let due = self.running.last().map_or(queued, |last| queued.max(last.began + PATIENCE));
+        let now = Instant::now();
+        if due > now {
+            return Some(due);
+        }
+        if self.running.len() >= PASSES_MAX {
+            let (at, first) = self.running.iter().enumerate().min_by_key(|it| it.1.turn_ends)?;
+            if first.turn_ends > now {
+                return Some(first.turn_ends);
             }
-            Err(error) => (failures, outcome) = (failures + 1, Err(error)),
+            self.cancel(at);
         }
-    }
-    if keys.len() == PASS_ROWS && deleted > 0 {
-        *pause = Duration::ZERO;
-    }
-    outcome
-}
-
-/// For `column + interval`: a condition on the column alone that all expired rows meet, so that an
-/// index finds them. Months differ in their lengths.
-fn bound_on_column(expiry: &Expr) -> Option<Expr> {
-    let Kind::Binary(column, operator, right) = &expiry.kind else { return None };
-    column.as_name().filter(|_| operator.is("+"))?;
-    let interval = |value: Expr| value.cast(TypeName::built_in("interval"));
-    let span = interval(Expr::clone(right));
-    let has = |field| {
-        Expr::call("extract", [Expr::string(field), span.clone()]).binary("<>", Expr::number(0))
-    };
-    let days =
-        Expr::when(Expr::any(["year", "month"].map(has)), Expr::number(4), Some(Expr::number(0)));
-    let margin = days.binary("*", interval(Expr::string("1 day")));
-    Some(column.clone().binary("<=", Expr::call("now", []).binary("-", span).binary("+", margin)))
-}
-
-fn bind(session: &SessionState, query: Query, types: &[SqlType]) -> Result<Arc<Prepared>, Report> {
-    let statement = ParsedStatement::built(query).with_names(Arc::new(OfDefinition::default()));
-    session.prepare(&statement, types.iter().copied().map(Some).collect())
-}
-
-impl Pass {
-    fn new(session: &SessionState, table: &Table) -> Result<Self, Report> {
-        let is_only = !table.is_declaratively_partitioned();
-        let name = RelationName { name: ObjectName::of_oid(table.oid), is_only };
-        let key = table
-            .primary_key()
-            .into_iter()
-            .flat_map(|key| &key.columns)
-            .filter_map(|it| table.column(*it));
-        let key: Vec<_> = key.collect();
-        let has_key =
-            !key.is_empty() && key.iter().all(|column| !column.ty.is_array && !column.hidden);
-        let key = if has_key { key.iter().map(|it| &*it.name).collect() } else { vec!["ctid"] };
-        let key: Vec<Expr> = key.into_iter().map(|name| Expr::column([name])).collect();
-        let expiry = table.expiry_definition().ok_or_else(|| Report::internal("no rows expire"))?;
-        let written = binder::definitions::unresolved(&expiry, &session.expression_settings())?;
-        let expired = Expr::stored(&expiry).binary("<=", Expr::call("now", []));
-        let keys = |condition: Expr| {
-            let source = Source::from(name.clone());
-            Query::from(Select::of(key.clone()).reading(source).filtered(condition))
-        };
-        let find = |condition| bind(session, keys(condition).limited(PASS_ROWS), &[]);
-        let by_index =
-            bound_on_column(&written).and_then(|it| find(Expr::all([it, expired.clone()])).ok());
-        let find = by_index.map_or_else(|| find(expired.clone()), Ok)?;
-        let found =
-            key.iter().zip(1..).map(|(column, at)| column.clone().is_among(Expr::parameter(at)));
-        let found = Expr::all(found.chain([expired]));
-        let lock = LockClause {
-            strength: RowLockStrength::Update,
-            tables: Vec::new(),
-            policy: LockPolicy::SkipLocked,
-        };
-        let query = Box::new(Query { locks: vec![lock], ..keys(found.clone()) });
-        let value =
-            Box::new(if let [only] = &key[..] { only.clone() } else { Expr::row(key.clone()) });
-        let is_locked = Kind::InQuery { value, query, negated: false }.into();
-        let delete = Query::delete(name.clone(), Some(Expr::all([found, is_locked])));
-        let types: Vec<_> =
-            find.columns().iter().map(|column| SqlType::array_of(column.ty)).collect();
-        let batch_rows = if has_key { BATCH_ROWS } else { SCANNED_BATCH_ROWS };
-        Ok(Self { find, delete: bind(session, delete, &types)?, batch_rows })
+        self.queue.remove(&(queued, oid));
+        let (known, stop) = (self.tables.get(&oid)?, CancellationToken::new());
+        let (dispatcher, pace) = (Arc::clone(&self.dispatcher), Arc::clone(&self.pace));
+        let pass = pass::run(dispatcher, pace, Arc::clone(&known.table), known.passed_over);
+        let pass = Task::new(Arc::new(Cancellation(stop.clone())), pass.boxed());
+        let pass = stop.clone().run_until_cancelled_owned(pass).map(|it| it?.ok());
+        self.running.push(Running {
+            table: oid,
+            began: now,
+            turn_ends: now + known.turn,
+            task: common::tasks::spawn("expiry_pass", pass),
+            _stop: stop.drop_guard(),
+        });
+        Some(now + PATIENCE)
     }
 
-    async fn find(&self, session: &mut SessionState) -> Result<Vec<Vec<Datum>>, Report> {
-        let found = executor::execute::execute_inside(session, &self.find).await?;
-        let StatementResult::Rows { columns, rows, .. } = found else {
-            return Err(Report::internal("a query has no rows"));
-        };
-        let (mut rows, mut keys) = (RowReader::new(rows, &columns)?, Vec::new());
-        while let Some(key) = rows.next().await? {
-            keys.push(key);
+    fn cancel(&mut self, at: usize) {
+        let oid = self.running.remove(at).table;
+        let Some(known) = self.tables.get_mut(&oid) else { return };
+        tracing::info!(table = known.table.name, "the expiry of a table gives way to others");
+        self.queue.insert((Instant::now() + known.turn * TURNS_PAUSED, oid));
+        known.turn = TURN_MAX.min(2 * known.turn);
+    }
+
+    fn note(&mut self, oid: Oid, Outcome { pause, passed_over, error }: Outcome) {
+        let Some(known) = self.tables.get_mut(&oid) else { return };
+        self.queue.insert((Instant::now() + pause, oid));
+        let mut failing = self.dispatcher.coordinator.counters.failing_expiry.lock();
+        match error {
+            Some(error) => {
+                if known.failure.as_ref() != Some(&error.message) {
+                    let table = &known.table.name;
+                    tracing::warn!(table, %error, "expired rows could not be deleted");
+                }
+                known.failure = Some(error.message.clone());
+                failing.insert(oid);
+            }
+            // A pass that has begun in the middle has not tried the rows that failed.
+            None if known.passed_over > 0 => {}
+            None => {
+                known.failure = None;
+                failing.remove(&oid);
+            }
         }
-        Ok(keys)
-    }
-
-    /// Answers how many rows have gone.
-    async fn delete(&self, session: &mut SessionState, keys: &[Vec<Datum>]) -> Result<u32, Report> {
-        let column = |at: usize| Datum::Array(keys.iter().map(|key| key[at].clone()).collect());
-        let arrays = (0..self.find.columns().len()).map(column).collect();
-        session.open_block(true);
-        let done =
-            executor::execute::execute(session, &self.delete, arrays, Origin::Nested).boxed().await;
-        let ended = end_implicit(session, done.is_ok()).await;
-        session.end_transaction_locks().await;
-        session.notices.clear();
-        let StatementResult::Command(tag) = done.and_then(|done| ended.map(|()| done))? else {
-            return Ok(0);
-        };
-        Ok(tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0))
+        known.passed_over = passed_over;
     }
 }

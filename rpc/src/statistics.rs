@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use telemetry::sample::Sample;
 use telemetry::tally::Uses;
 
+/// The first version of the protocol that has [`StatisticsCall::Expiry`].
+pub const EXPIRY_PROTOCOL: u32 = 17;
+
 /// Which part of [`Statistics`] is wanted, or is to be forgotten.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum StatisticsCall {
@@ -29,6 +32,7 @@ pub enum StatisticsCall {
         accesses_max: usize,
     },
     Demand,
+    Expiry,
 }
 
 /// The parts that were not asked for are empty.
@@ -45,6 +49,9 @@ pub struct Statistics {
     pub samples: Vec<Sample>,
     #[serde(default)]
     pub demand: Vec<Demand>,
+    /// The tables of which some expired rows could not be found or deleted.
+    #[serde(default)]
+    pub failing_expiry: Vec<Oid>,
 }
 
 /// How much the clients in a region have lately used a group. All their transactions count for the

@@ -13,6 +13,7 @@ use partition::replicas::copies;
 use rpc::error::Named;
 use rpc::host_api::{MemberStatus, Replica, ReplicaStatus, Rumour};
 use rpc::maintenance_api::GraphPhase;
+use rpc::statistics::{EXPIRY_PROTOCOL, StatisticsCall};
 use tokio::time::Instant;
 use txn::coordinator::Coordinator;
 use txn::replicas::Survey;
@@ -56,6 +57,7 @@ pub(crate) enum Kind {
     LaggingSlot,
     LostSlot,
     FailingView,
+    FailingExpiry,
     UnmetPlacement,
     MissingGraph,
 }
@@ -68,6 +70,7 @@ impl Kind {
             Self::LaggingSlot => ("lagging_slot", "Start its consumer, or drop the slot."),
             Self::LostSlot => ("lost_slot", "Drop the slot. Its consumer must copy again."),
             Self::FailingView => ("failing_view", "See partita.incremental_views."),
+            Self::FailingExpiry => ("failing_expiry", "See the log for the error."),
             Self::MissingGraph => ("missing_graph", "See partita.vector_indexes and --memory-mb."),
             Self::UnmetPlacement => ("unmet_placement", "Start or add nodes in its region."),
             Self::WorkerDown => (
@@ -272,6 +275,7 @@ pub(crate) async fn all_problems(coordinator: &Coordinator) -> Vec<Problem> {
         .chain(damaged_indexes(&survey.state))
         .chain(failing_subscriptions(coordinator, &survey.state).await)
         .chain(of_streams(coordinator, &survey.state).await)
+        .chain(failing_expiry(coordinator, &survey.state).await)
         .chain(missing_graphs(coordinator, &survey.state).await)
         .collect()
 }
@@ -344,6 +348,24 @@ async fn of_streams(coordinator: &Coordinator, state: &CatalogState) -> Vec<Prob
         .into_iter()
         .map(|(kind, text)| Problem { kind, group: None, worker: None, text })
         .collect()
+}
+
+async fn failing_expiry(coordinator: &Coordinator, state: &CatalogState) -> Vec<Problem> {
+    if state.expiring_tables().next().is_none() || !state.all_speak(EXPIRY_PROTOCOL) {
+        return Vec::new();
+    }
+    let failing = coordinator.cluster_statistics(StatisticsCall::Expiry).await.failing_expiry;
+    let mut problems = Vec::new();
+    for table in state.expiring_tables().filter(|table| failing.contains(&table.oid)) {
+        let Some(schema) = state.schema(table.schema) else { continue };
+        let Some(database) = state.database(schema.database) else { continue };
+        let text = format!(
+            "some rows of table {}.{} of database {} cannot expire",
+            schema.name, table.name, database.name
+        );
+        problems.push(Problem { kind: Kind::FailingExpiry, group: None, worker: None, text });
+    }
+    problems
 }
 
 /// The kind of each row of `partita.health`.

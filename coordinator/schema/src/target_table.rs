@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
-use catalog::objects::{Enforcement, Generated, Index, IndexScope, PartitionMap, Table};
+use catalog::objects::{Column, Enforcement, Generated, Index, IndexScope, PartitionMap, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::definitions::Stored;
@@ -54,6 +54,19 @@ pub fn guard(
 ) -> Result<Option<Guard>, Report> {
     let conditions = compiler::domain_conditions(ty, domain, settings).map_err(|e| e.report())?;
     Ok(conditions.map(|conditions| Guard::new(Arc::new(conditions), settings)))
+}
+
+/// A stored expression of a type, ready to run over rows that have just these columns.
+pub fn compile_over(
+    stored: &Stored,
+    ty: SqlType,
+    columns: &[Column],
+    settings: &SessionSettings,
+) -> Result<RowExpression, Report> {
+    let names: Vec<_> = columns.iter().map(Column::named).collect();
+    let types: Vec<SqlType> = columns.iter().map(|column| column.ty).collect();
+    let bound = compiler::bind_stored(stored, &names, ty, settings).map_err(|e| e.report())?;
+    RowExpression::compile(&bound.expr, &[("t", &types)], &[], ty, settings)
 }
 
 /// What is wrong with a value for what a guard is for.

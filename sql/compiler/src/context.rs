@@ -65,6 +65,8 @@ pub(crate) struct Compiler<'a> {
     pub(crate) names: Option<&'a dyn Names>,
     /// The text may name relations by their oids, as built-in statements do.
     pub(crate) is_own: bool,
+    /// See [`syntax::parse::ParsedStatement::ignores_rules`].
+    pub(crate) ignores_rules: bool,
     /// The functions whose bodies are being compiled in place of their calls.
     pub(crate) inlining: Vec<common::ids::Oid>,
     /// Whether set-returning functions are among them. A stored definition depends on the function,
@@ -137,6 +139,7 @@ impl<'a> Compiler<'a> {
             length,
             names: None,
             is_own: false,
+            ignores_rules: false,
             inlining: Vec::new(),
             inlines_sets: false,
             arguments: Vec::new(),

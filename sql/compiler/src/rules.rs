@@ -43,7 +43,11 @@ pub fn checked_action(
     settings: &SessionSettings,
 ) -> Result<Query, Report> {
     let parameters = ParameterTypes::default();
-    let compiler = Compiler { is_own: true, ..Compiler::new(view, settings, &parameters, 0) };
+    let compiler = Compiler {
+        is_own: true,
+        ignores_rules: true,
+        ..Compiler::new(view, settings, &parameters, 0)
+    };
     let info = compiler.relation_of(relation)?;
     let types: Vec<SqlType> = info.columns.iter().map(|column| column.ty).collect();
     let rows = changed_rows(&info, change, compiler.given_rows("changed", &types.repeat(2)), 0);
@@ -63,9 +67,10 @@ struct Rewriting {
 }
 
 impl Compiler<'_> {
-    /// Whether rules apply to a change. The server's own statements ignore them.
+    /// Whether rules apply to a change.
     pub(crate) fn has_rules(&self, relation: Oid, change: AccessKind) -> bool {
-        !self.is_own && !self.view.rules(relation, change, self.settings.is_replica).is_empty()
+        !self.ignores_rules
+            && !self.view.rules(relation, change, self.settings.is_replica).is_empty()
     }
 
     /// 0A000 for a change in a position where its rules cannot be applied.

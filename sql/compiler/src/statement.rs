@@ -45,6 +45,7 @@ fn compile_with(
     let compiler = Compiler {
         names,
         is_own,
+        ignores_rules: statement.ignores_rules,
         // A built-in statement may be compiled with more privileges than its functions have.
         inlines_sets: !is_own,
         missing_rows,

@@ -30,6 +30,8 @@ pub struct ParsedStatement {
     pub names: Option<Arc<dyn Names>>,
     /// It is built in, and may name relations by their oids ([`ObjectName::of_oid`]).
     pub is_own: bool,
+    /// Rules do not rewrite it. So it is with built-in statements, unless they act for a user.
+    pub ignores_rules: bool,
     /// Names that were too long; they are reported with the statement.
     pub notices: Arc<[Report]>,
 }
@@ -37,7 +39,15 @@ pub struct ParsedStatement {
 impl ParsedStatement {
     fn new(tree: Statement, text: Arc<str>, source: Arc<str>) -> Self {
         let tree = Arc::new(tree);
-        Self { text, source, tree, names: None, is_own: false, notices: Arc::default() }
+        Self {
+            text,
+            source,
+            tree,
+            names: None,
+            is_own: false,
+            ignores_rules: false,
+            notices: Arc::default(),
+        }
     }
 
     /// The empty statement.
@@ -48,7 +58,7 @@ impl ParsedStatement {
     /// A statement that the server has built for itself. Only queries and DML get a text.
     pub fn built(statement: impl Into<Statement>) -> Self {
         let built = Self::empty().with_statement(statement.into());
-        Self { is_own: true, source: Arc::clone(&built.text), ..built }
+        Self { is_own: true, ignores_rules: true, source: Arc::clone(&built.text), ..built }
     }
 
     /// The statement's own text.

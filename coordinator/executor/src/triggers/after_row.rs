@@ -72,7 +72,10 @@ pub(super) async fn fire_all(
         for trigger in due {
             let defers = |timing| session.transaction.defers_trigger(trigger.oid, timing);
             if trigger.constraint.is_some_and(defers) {
-                session.settings.roles().refuse_restricted("fire deferred trigger")?;
+                // In a job it runs as its table's owner, whoever commits.
+                if !session.settings.runs_as_owner() {
+                    session.settings.roles().refuse_restricted("fire deferred trigger")?;
+                }
                 let (constraint, what) = (trigger.oid, What::Fires(Box::new(event.clone())));
                 deferred.push(Task { constraint, child: event.table, number: 0, what });
             } else if trigger.is_of_key() {

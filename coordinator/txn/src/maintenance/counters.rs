@@ -2,7 +2,7 @@
 //!
 //! A session counts in one of several shards, so that sessions seldom wait for each other.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -46,6 +46,8 @@ pub struct Call<'a> {
 pub struct Counters {
     pub(super) shards: [Mutex<Shard>; SHARDS],
     pub errors: AtomicU64,
+    /// See [`rpc::statistics::Statistics::failing_expiry`].
+    pub failing_expiry: Mutex<BTreeSet<Oid>>,
     /// Of the last minutes, the oldest first.
     pub(super) throughput: Mutex<VecDeque<Throughput>>,
     pub(super) load: Mutex<VecDeque<LoadCell>>,

@@ -66,6 +66,9 @@ impl Coordinator {
                     transactions_per_s: count / LOOK.as_secs_f64(),
                 }));
             }
+            StatisticsCall::Expiry => {
+                all.failing_expiry.extend(self.counters.failing_expiry.lock().iter())
+            }
             StatisticsCall::ResetStatements(StatementKey { role, database, id }) => {
                 let is_meant = |key: &StatementKey| {
                     [Oid(0), key.role].contains(&role)
@@ -113,6 +116,7 @@ impl Coordinator {
             all.analyses.extend(part.analyses);
             all.samples.extend(part.samples);
             all.demand.extend(part.demand);
+            all.failing_expiry.extend(part.failing_expiry);
         }
         Statistics {
             statements: statements.into_iter().collect(),

@@ -2,7 +2,7 @@
 
 use tests::client::Client;
 
-use super::alone;
+use super::{Pair, alone};
 use crate::replication::{await_rows, run};
 
 #[test]
@@ -49,4 +49,108 @@ fn tables_with_any_key_expire() {
     );
     let left = "SELECT until::text FROM heap UNION ALL SELECT a || \"B\" FROM pair UNION ALL SELECT n::text FROM tree ORDER BY 1";
     await_rows(&mut client, left, "2 infinity x2");
+}
+
+#[test]
+fn rules_and_deferred_triggers_act_on_expired_rows() {
+    let (mut client, _partita, _directory) = alone(
+        "CREATE ROLE keeper; GRANT CREATE ON SCHEMA public TO keeper; SET LOCAL ROLE keeper;
+        CREATE TABLE seen (what text);
+        CREATE TABLE ruled (a int, b int, ends date, PRIMARY KEY (a, b)) WITH (expire_at = 'ends');
+        CREATE RULE keep AS ON DELETE TO ruled DO ALSO INSERT INTO seen VALUES ('rule' || old.a || old.b);
+        CREATE TABLE soft (ends date) WITH (expire_at = 'ends');
+        CREATE RULE hide AS ON DELETE TO soft DO INSTEAD UPDATE soft SET ends = NULL WHERE ends = old.ends;
+        CREATE TABLE late (id int PRIMARY KEY, ends date) WITH (expire_at = 'ends');
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO seen VALUES (current_user); RETURN NULL; END';
+        CREATE CONSTRAINT TRIGGER note AFTER DELETE ON late INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION note();
+        INSERT INTO ruled VALUES (1, 1, '2000-01-01'), (2, 2, '2000-01-01'), (1, 2, NULL);
+        INSERT INTO soft VALUES ('2000-01-01'); INSERT INTO late VALUES (1, '2000-01-01')",
+    );
+    await_rows(&mut client, "TABLE seen ORDER BY 1", "keeper rule11 rule22");
+    await_rows(&mut client, "TABLE soft", "NULL");
+    assert_eq!(run(&mut client, "SELECT a, b, (SELECT count(*) FROM late) FROM ruled"), "1|2|0");
+}
+
+#[test]
+fn rows_that_cannot_expire_keep_no_others_and_are_reported() {
+    let (mut client, _partita, _directory) = alone(
+        "CREATE TABLE keyed (id int PRIMARY KEY, ends bigint) WITH (expire_at = 'to_timestamp(ends)');
+        CREATE TABLE heap (ends int) WITH (expire_at = 'to_timestamp(1000 / ends)');
+        CREATE TABLE parent (id int PRIMARY KEY, ends date) PARTITION BY RANGE (id) WITH (expire_at = 'ends');
+        CREATE TABLE child (parent int REFERENCES parent); CREATE INDEX ON child (parent);
+        INSERT INTO keyed VALUES (1, 1), (2, 9223372036854775807), (3, 1), (4, 99999999999);
+        INSERT INTO heap VALUES (1), (0), (2);
+        INSERT INTO parent SELECT i, '2000-01-01' FROM generate_series(1, 220) i;
+        INSERT INTO child SELECT generate_series(1, 210)",
+    );
+    await_rows(&mut client, "SELECT id FROM keyed ORDER BY 1", "2 4");
+    await_rows(&mut client, "TABLE heap", "0");
+    await_rows(&mut client, "SELECT count(*) FROM parent", "210");
+    let failing = "SELECT substring(problem FROM 'public.(\\w+)') FROM partita.health
+        WHERE kind = 'failing_expiry' ORDER BY 1";
+    await_rows(&mut client, failing, "heap keyed parent");
+    run(
+        &mut client,
+        "DELETE FROM keyed WHERE id = 2; DROP TABLE heap; ALTER TABLE parent RESET (expire_at)",
+    );
+    await_rows(&mut client, failing, "");
+}
+
+#[test]
+fn locked_and_hanging_tables_hold_up_no_other() {
+    let (mut client, partita, _directory) = alone(
+        "CREATE FUNCTION hang() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(3600); RETURN NULL; END'",
+    );
+    let create = |name: &str| {
+        format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY, ends date) WITH (expire_at = 'ends');
+            INSERT INTO {name} SELECT i, '2000-01-01' FROM generate_series(1, 300) i"
+        )
+    };
+    run(&mut client, "ALTER SYSTEM SET partita.expiry_rate = 0");
+    run(&mut client, &create("locked"));
+    // These are more than can have a pass at once.
+    for name in (0..9).map(|number| format!("hanging{number}")) {
+        let trigger =
+            format!("CREATE TRIGGER hang BEFORE DELETE ON {name} EXECUTE FUNCTION hang()");
+        run(&mut client, &format!("{}; {trigger}", create(&name)));
+    }
+    run(&mut client, &create("free"));
+    let mut holder = Client::connect(partita.address()).unwrap();
+    run(&mut holder, "BEGIN; LOCK TABLE locked IN SHARE MODE");
+    run(&mut client, "ALTER SYSTEM RESET partita.expiry_rate");
+    await_rows(&mut client, "SELECT count(*) FROM free", "0");
+    assert_eq!(run(&mut holder, "SELECT count(*) FROM locked"), "300");
+    run(&mut holder, "COMMIT");
+    await_rows(&mut client, "SELECT count(*) FROM locked", "0");
+}
+
+#[test]
+fn subscribed_rows_stay_under_whichever_table_of_a_tree_they_expire() {
+    let mut pair = Pair::new(
+        "CREATE TABLE up (id int PRIMARY KEY, ends date) PARTITION BY LIST (id);
+        CREATE TABLE up_one PARTITION OF up FOR VALUES IN (1)",
+    );
+    run(
+        &mut pair.source,
+        "CREATE TABLE down (id int PRIMARY KEY, ends date);
+        INSERT INTO up VALUES (1, '2000-01-01'); INSERT INTO down VALUES (1, '2000-01-01')",
+    );
+    run(
+        &mut pair.target,
+        "CREATE TABLE down (id int PRIMARY KEY, ends date) PARTITION BY LIST (id);
+        CREATE TABLE down_rest PARTITION OF down DEFAULT; CREATE TABLE up_own PARTITION OF up DEFAULT",
+    );
+    pair.subscribe("p");
+    pair.catch_up();
+    run(
+        &mut pair.target,
+        "ALTER TABLE down_rest SET (expire_at = 'ends'); ALTER TABLE up SET (expire_at = 'ends')",
+    );
+    // The other table has had its pass when the second of these is over.
+    for _ in 0..2 {
+        run(&mut pair.target, "INSERT INTO up VALUES (2, '2000-01-01')");
+        await_rows(&mut pair.target, "TABLE up_own", "");
+    }
+    pair.assert_equal(&["up", "down"]);
 }
