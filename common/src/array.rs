@@ -5,11 +5,14 @@ use std::ops::Deref;
 use serde::{Deserialize, Serialize};
 
 use crate::datum::Datum;
+use crate::tasks::interrupt;
 
 /// The most dimensions that an array has.
 pub const DIMENSIONS_MAX: usize = 6;
 /// The most elements that an array has: PostgreSQL's limit.
 pub const ELEMENTS_MAX: usize = 134_217_727;
+/// Whoever builds an array passes an interruption point after so many elements.
+pub(crate) const ELEMENTS_PER_CHECK: usize = 4_096;
 
 /// One dimension of an array.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -85,7 +88,8 @@ impl Array {
 
     /// The same shape with other elements, made one by one.
     pub fn try_map<E>(&self, f: impl FnMut(&Datum) -> Result<Datum, E>) -> Result<Self, E> {
-        Ok(self.with_elements(self.elements.iter().map(f).collect::<Result<_, E>>()?))
+        let elements = self.elements.iter().inspect(|_| interrupt::tick());
+        Ok(self.with_elements(elements.map(f).collect::<Result<_, E>>()?))
     }
 
     /// Where the element of these subscripts is; `None` outside of the array.
@@ -131,7 +135,13 @@ impl From<Vec<Datum>> for Array {
 
 impl FromIterator<Datum> for Array {
     fn from_iter<T: IntoIterator<Item = Datum>>(elements: T) -> Self {
-        elements.into_iter().collect::<Vec<_>>().into()
+        let paced = |(element, count): (Datum, usize)| {
+            if count.is_multiple_of(ELEMENTS_PER_CHECK) {
+                interrupt::check();
+            }
+            element
+        };
+        elements.into_iter().zip(1..).map(paced).collect::<Vec<_>>().into()
     }
 }
 

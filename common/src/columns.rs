@@ -363,6 +363,13 @@ pub fn cell(array: &dyn Array, row: usize, ty: SqlType) -> Result<Datum, RowErro
         return Ok(Datum::Null);
     }
     if let Some((field, ty)) = cell_field(array, row, ty) {
+        match field {
+            Field::Text(text) => crate::tasks::interrupt::copying(text.len()),
+            Field::Bytea(bytes) | Field::Array(bytes) => {
+                crate::tasks::interrupt::copying(bytes.len())
+            }
+            _ => {}
+        }
         return field.to_datum(ty);
     }
     Ok(match array.data_type() {

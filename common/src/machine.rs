@@ -1,5 +1,6 @@
 //! What Linux allows this process, and what it has used. Elsewhere nothing is known.
 
+pub mod headroom;
 pub mod spare_memory;
 
 use std::path::{Path, PathBuf};
@@ -28,6 +29,20 @@ impl Machine<'_> {
             limit.or_else(|| read(group.join("memory.limit_in_bytes")))?.trim().parse::<u64>().ok()
         });
         Some(limits.map(|bytes| bytes >> 20).fold(total_kb >> 10, u64::min))
+    }
+
+    /// The resident memory of this process that no file backs.
+    fn private_bytes(self) -> Option<usize> {
+        let status = read(self.0.join("proc/self/status"))?;
+        let field = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
+        field.split_whitespace().next()?.parse::<usize>().ok().map(|kb| kb << 10)
+    }
+
+    /// How often this thread has touched a page for the first time.
+    fn thread_page_faults(self) -> Option<u64> {
+        let status = read(self.0.join("proc/thread-self/stat"))?;
+        // The thread's name, which may have spaces, is followed by seven other fields.
+        status.rsplit_once(')')?.1.split_whitespace().nth(7)?.parse().ok()
     }
 
     /// The least of `cores` and the quotas of this process's control groups, which may be a

@@ -296,7 +296,7 @@ impl FromStr for Numeric {
             return Err(ParseNumericError);
         }
         let exponent: i64 = exponent.parse().map_err(|_| ParseNumericError)?;
-        if exponent.abs() > 200_000 {
+        if exponent.unsigned_abs() > 200_000 {
             return Err(ParseNumericError);
         }
         let digits = format!("{whole}{fraction}");

@@ -154,6 +154,9 @@ pub fn decode_array(element: SqlType, bytes: &[u8]) -> Result<Array, RowError> {
     let mut elements = Vec::with_capacity(reader.elements.column_count().min(bytes.len()));
     while let Some(field) = reader.elements.next_field(element)? {
         elements.push(field.to_datum(element)?);
+        if elements.len().is_multiple_of(crate::array::ELEMENTS_PER_CHECK) {
+            crate::tasks::interrupt::check();
+        }
     }
     Array::new(reader.dimensions, elements).ok_or(RowError::Malformed("array shape"))
 }

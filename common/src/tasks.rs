@@ -1,13 +1,14 @@
 //! Task spawning. All tasks start here, so that none runs unnamed and unseen.
 //!
-//! [`interrupt`] ends the long computations of a task, a [`Flag`] ends its waits, `lanes` runs the
-//! tasks of clients, and `pacing` makes the most of a CPU quota.
+//! [`interrupt`] ends the long computations of a task, a [`Flag`] ends its waits, [`stack`] guards
+//! its recursion, `lanes` runs the tasks of clients, and `pacing` makes the most of a CPU quota.
 
 pub mod fail_point;
 mod flag;
 pub mod interrupt;
 mod lanes;
 mod pacing;
+pub mod stack;
 
 use std::future::Future;
 use std::time::Duration;
@@ -23,8 +24,6 @@ use crate::simulation;
 /// Threads that a process's runtime may have besides its workers. Each long computation and each
 /// kernel that waits for another node occupies one.
 pub const BLOCKING_THREADS_MAX: usize = 10_000;
-/// Plans nest; so do the functions that walk over them.
-const STACK_BYTES: usize = 64 << 20;
 /// A spare thread ends this soon. While it idles, the allocator keeps its pages, also those that
 /// other threads have freed.
 const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
@@ -33,13 +32,14 @@ const RELEASE_WAIT: Duration = Duration::from_millis(2);
 
 /// The settings of a runtime that statements can run on; `name` is that of its threads.
 pub fn runtime(name: &str) -> Builder {
+    stack::configure_libraries();
     let (mut builder, pacing) = (Builder::new_multi_thread(), pacing::Pacing::default());
     builder
         .on_thread_park(move || pacing.pause())
         .max_blocking_threads(BLOCKING_THREADS_MAX)
         .thread_keep_alive(IDLE_THREAD_TIME)
         .thread_name(name)
-        .thread_stack_size(STACK_BYTES);
+        .thread_stack_size(stack::THREAD_BYTES);
     builder
 }
 

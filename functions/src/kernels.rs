@@ -163,6 +163,15 @@ pub(crate) fn on_arrays(
     kernel: impl FnOnce(&[ArrayRef]) -> DataFusionResult<ArrayRef>,
 ) -> DataFusionResult<ColumnarValue> {
     let constant = args.args.iter().all(|a| matches!(a, ColumnarValue::Scalar(_)));
+    // Beside a column, a constant is repeated for each row.
+    let repeated = |arg: &ColumnarValue| match arg {
+        ColumnarValue::Scalar(scalar) if !constant => {
+            (scalar.size() - size_of_val(scalar)).saturating_mul(args.number_rows)
+        }
+        _ => 0,
+    };
+    let reserved = types::size::reserve_memory(args.args.iter().map(repeated).sum());
+    let _reserved = reserved.map_err(|cause| raise(cause.into()))?;
     let result = kernel(&ColumnarValue::values_to_arrays(&args.args)?)?;
     Ok(if constant {
         ColumnarValue::Scalar(ScalarValue::try_from_array(&result, 0)?)

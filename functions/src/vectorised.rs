@@ -4,6 +4,7 @@
 //! Scalar functions are vectorised here: constants are read once, each row's values are
 //! collected, and NULL arguments of a strict function answer NULL without a call.
 
+use std::fmt::Write;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::tasks::interrupt::{self, Pace};
-use common::types::SqlType;
+use common::tasks::stack;
+use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{Array, new_null_array};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::ScalarValue;
@@ -185,15 +187,25 @@ impl VectorisedFunction {
 
     /// What a body has answered; one that has nothing to answer says NULL.
     pub(crate) fn or_void(&self, answer: Datum) -> Datum {
-        if answer.is_null() && self.result.scalar == common::types::Scalar::Void {
-            Datum::VOID
-        } else {
-            answer
-        }
+        if answer.is_null() && self.result.scalar == Scalar::Void { Datum::VOID } else { answer }
     }
 
     /// One row's result.
     pub(crate) fn row(
+        &self,
+        body: crate::definition::RowFn,
+        values: &[Datum],
+        call: &Call<'_>,
+    ) -> Result<Datum, ValueError> {
+        let value = self.unchecked_row(body, values, call)?;
+        if let (Datum::Text(document), Scalar::Json | Scalar::Jsonb) = (&value, self.result.scalar)
+        {
+            types::json::check_nesting(document)?;
+        }
+        Ok(value)
+    }
+
+    fn unchecked_row(
         &self,
         body: crate::definition::RowFn,
         values: &[Datum],
@@ -225,7 +237,7 @@ impl VectorisedFunction {
         self.definition.strict
             && is_kept_from_null
             && !self.spreads
-            && self.result.scalar != common::types::Scalar::Void
+            && self.result.scalar != Scalar::Void
     }
 
     /// The Arrow type of the result for arguments of these Arrow types.
@@ -338,7 +350,10 @@ impl VectorisedFunction {
         let mut arrays = Vec::new();
         for (i, arg) in args.args.iter().enumerate() {
             match arg {
-                ColumnarValue::Scalar(scalar) => values[i] = datum_of(scalar, call.arg_types[i])?,
+                ColumnarValue::Scalar(scalar) => {
+                    values[i] = datum_of(scalar, call.arg_types[i])?;
+                    interrupt::copying(types::size::content_bytes(&values[i]));
+                }
                 ColumnarValue::Array(array) => arrays.push((i, Arc::clone(array))),
             }
         }
@@ -409,6 +424,34 @@ impl VectorisedFunction {
         }
     }
 
+    /// Appends the name that DataFusion gives a call. DataFusion asks for it at each level of an
+    /// expression whenever it wants a type, and its own way would copy the text at each level below
+    /// too, without an interruption point.
+    fn write_name(&self, args: &[Expr], out: &mut String) -> std::fmt::Result {
+        interrupt::ticks(1 + args.len());
+        out.push_str(&self.name);
+        out.push('(');
+        for (at, arg) in args.iter().enumerate() {
+            if at > 0 {
+                out.push(',');
+            }
+            match arg {
+                Expr::ScalarFunction(call)
+                    if let Some(inner) = call.func.inner().downcast_ref::<Self>() =>
+                {
+                    stack::guarded(|| inner.write_name(&call.args, out))?
+                }
+                other => {
+                    let before = out.len();
+                    write!(out, "{}", other.schema_name())?;
+                    interrupt::copying(out.len() - before);
+                }
+            }
+        }
+        out.push(')');
+        Ok(())
+    }
+
     /// Whether a call has no effect but its result, so that an interrupted statement may abandon
     /// it.
     fn only_computes(&self) -> bool {
@@ -428,6 +471,12 @@ fn answer(array: Arc<dyn Array>, constant: bool) -> DataFusionResult<ColumnarVal
 impl ScalarUDFImpl for VectorisedFunction {
     fn name(&self) -> &str {
         &self.name
+    }
+
+    fn schema_name(&self, args: &[Expr]) -> DataFusionResult<String> {
+        let mut name = String::new();
+        self.write_name(args, &mut name).map_err(|error| internal(error.to_string()))?;
+        Ok(name)
     }
 
     fn signature(&self) -> &Signature {

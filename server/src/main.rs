@@ -53,7 +53,8 @@ fn main() -> ExitCode {
     if cfg!(debug_assertions) {
         common::fail_point::arm_from_environment();
     }
-    match run(Arguments::parse()) {
+    // A node reads its stored definitions on this thread, whose stack is small.
+    match common::tasks::stack::guarded(|| run(Arguments::parse())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(ServerError::Unhealthy) => ExitCode::from(2),
         Err(error) => {

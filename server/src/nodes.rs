@@ -42,6 +42,7 @@ fn limit_statements(
 ) -> Result<(), ServerError> {
     // The storage of very many workers has a minimum that may exceed its share.
     let bytes = memory_bytes.saturating_sub(storage_bytes).max(memory_bytes / 2);
+    common::machine::headroom::configure(bytes);
     query::memory::configure(bytes, spill_directory)
         .map_err(ServerError::part("cannot prepare the directory for spill files"))
 }

@@ -104,6 +104,11 @@ pub(crate) struct Arguments {
 }
 
 fn main() -> ExitCode {
+    // All nodes run on this thread, whose stack is smaller than that of theirs.
+    common::tasks::stack::guarded(simulate_as_asked)
+}
+
+fn simulate_as_asked() -> ExitCode {
     let arguments = Arguments::parse();
     trace::log(&std::env::var("RUST_LOG").unwrap_or_default());
     interposed::seed(0);

@@ -26,8 +26,7 @@ pub struct Hstore<'a> {
 /// Of equal keys, the first stays.
 impl<'a> FromIterator<Pair<'a>> for Hstore<'a> {
     fn from_iter<T: IntoIterator<Item = Pair<'a>>>(pairs: T) -> Self {
-        let mut pairs: Vec<Pair<'a>> = pairs.into_iter().collect();
-        interrupt::ticks(pairs.len());
+        let mut pairs: Vec<Pair<'a>> = pairs.into_iter().inspect(|_| interrupt::tick()).collect();
         pairs.sort_by(|a, b| key_order(&a.0, &b.0));
         pairs.dedup_by(|later, first| later.0 == first.0);
         Self { pairs }
@@ -115,6 +114,7 @@ impl<'a> Hstore<'a> {
         };
         let (mut rest, mut pairs) = (text.trim_ascii_start(), Vec::new());
         while !rest.is_empty() {
+            interrupt::tick();
             let (key, after) = word(rest, '=').map_err(error)?;
             let written = after.strip_prefix("=>").ok_or_else(|| error(after))?.trim_ascii_start();
             let (value, after) = word(written, ',').map_err(error)?;

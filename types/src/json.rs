@@ -18,7 +18,7 @@ pub use crate::json::modify::{
     strip_nulls, strip_nulls_of_json,
 };
 pub use crate::json::parse::{
-    Json, key_order, parse_json, parse_jsonb, to_jsonb, validate, write_string,
+    Json, check_nesting, key_order, parse_json, parse_jsonb, to_jsonb, validate, write_string,
 };
 
 use crate::error::ValueError;

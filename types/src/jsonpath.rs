@@ -21,6 +21,7 @@ use std::sync::Arc;
 pub use execute::{Options, exists, query, test};
 pub use requirements::Requirement;
 
+use common::tasks::{interrupt, stack};
 use conversions::Conversion;
 
 use crate::error::ValueError;
@@ -40,6 +41,8 @@ pub struct Path {
 struct Chain {
     head: Head,
     steps: Vec<Step>,
+    /// The levels of operators, filters and subscripts in it.
+    height: usize,
 }
 
 #[derive(Debug, Clone)]
@@ -210,11 +213,48 @@ fn quoted(text: &str) -> String {
 }
 
 impl Chain {
+    /// One without steps.
+    fn new(head: Head) -> Self {
+        let above = |left: &Self, right: &Self| 1 + left.height.max(right.height);
+        let height = match &head {
+            Head::Root | Head::Current | Head::Last | Head::Literal(_) | Head::Variable(_) => 0,
+            Head::Binary(_, left, right) => above(left, right),
+            Head::Sign { operand, .. } => 1 + operand.height,
+            Head::Predicate(predicate) => match &**predicate {
+                Predicate::And(left, right)
+                | Predicate::Or(left, right)
+                | Predicate::Compare(_, left, right)
+                | Predicate::StartsWith(left, right) => above(left, right),
+                Predicate::Not(operand)
+                | Predicate::IsUnknown(operand)
+                | Predicate::LikeRegex { operand, .. }
+                | Predicate::Exists(operand) => 1 + operand.height,
+            },
+        };
+        Self { head, steps: Vec::new(), height }
+    }
+
+    fn push(&mut self, step: Step) {
+        let inside = match &step {
+            Step::Filter(condition) => Some(condition.height),
+            Step::Elements(ranges) => {
+                let ends = ranges.iter().flat_map(|(from, to)| to.iter().chain([from]));
+                ends.map(|end| end.height).max()
+            }
+            _ => None,
+        };
+        self.height = self.height.max(inside.map_or(0, |height| height + 1));
+        self.steps.push(step);
+    }
+
     /// The priority of what occurs at the head, when nothing follows it: of two operators the one
     /// with the lower needs parentheses inside the other.
     fn priority(&self) -> u8 {
+        if self.steps.is_empty() { self.priority_of_head() } else { 6 }
+    }
+
+    fn priority_of_head(&self) -> u8 {
         match &self.head {
-            _ if !self.steps.is_empty() => 6,
             Head::Predicate(predicate) => match predicate.as_ref() {
                 Predicate::Or(..) => 0,
                 Predicate::And(..) => 1,
@@ -250,15 +290,16 @@ impl Chain {
         if parentheses {
             f.write_str("(")?;
         }
-        self.write_head(f)?;
+        interrupt::tick();
+        stack::guarded(|| self.write_head(f))?;
         if parentheses {
             f.write_str(")")?;
         }
-        self.steps.iter().try_for_each(|step| step.write(f))
+        self.steps.iter().try_for_each(|step| stack::guarded(|| step.write(f)))
     }
 
     fn write_head(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let own = self.without_steps_priority();
+        let own = self.priority_of_head();
         match &self.head {
             Head::Root => f.write_str("$"),
             Head::Current => f.write_str("@"),
@@ -272,10 +313,6 @@ impl Chain {
             }
             Head::Predicate(predicate) => predicate.write(f, own),
         }
-    }
-
-    fn without_steps_priority(&self) -> u8 {
-        Self { head: self.head.clone(), steps: Vec::new() }.priority()
     }
 }
 

@@ -13,6 +13,7 @@
 //! | [`hstore`], [`ltree`], [`vector`] | The types of these extensions |
 //! | [`geometry`], [`network`], [`system`] | Geometric types, network addresses, and types such as `regclass`, `xid` and `pg_lsn` |
 //! | [`format_settings`], [`settings_text`] | The session settings that text forms depend on (TimeZone, DateStyle, …), and their syntax in SET and SHOW |
+//! | [`size`] | The limit on the size of a value, and the memory for building one |
 //! | `wire` | A reader of binary forms |
 //! | [`error`] | The error type, with PostgreSQL's SQLSTATEs and messages |
 //!
@@ -33,6 +34,7 @@ pub mod network;
 pub mod numeric;
 pub mod regexp;
 pub mod settings_text;
+pub mod size;
 pub mod system;
 pub mod text;
 pub mod text_search;

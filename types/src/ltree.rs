@@ -16,9 +16,7 @@ use crate::error::ValueError;
 pub fn canonical(text: &str, scalar: Scalar) -> Result<String, ValueError> {
     match scalar {
         Scalar::Lquery => patterns::Pattern::parse(text).map(|pattern| pattern.to_string()),
-        Scalar::Ltxtquery => {
-            conditions::Condition::parse(text).map(|condition| condition.to_string())
-        }
+        Scalar::Ltxtquery => conditions::Condition::canonical(text),
         _ => labels::check_path(text).map(|()| text.to_owned()),
     }
 }

@@ -40,6 +40,8 @@ use nfa_search::NfaSearcher;
 const CACHED_MAX: usize = 32;
 /// Bytes that a compiled expression may take.
 const COMPILED_MAX: usize = 64 << 20;
+/// What the trees of an expression take for each of its bytes, about.
+const TREE_BYTES_PER_BYTE: usize = 400;
 /// The search for one match visits no more states: some seconds' work.
 const STEPS_MAX: usize = 1 << 30;
 /// The length of a text times the size of the expression, both in bytes, up to which a search needs
@@ -147,6 +149,8 @@ impl Regexp {
 
     /// Compiles an expression.
     pub fn compile(pattern: &str, flags: Flags) -> Result<Self, ValueError> {
+        let _reserved =
+            crate::size::reserve_memory(pattern.len().saturating_mul(TREE_BYTES_PER_BYTE))?;
         let parsed = parse(pattern, flags.options)?;
         let is_exact = !parsed
             .node

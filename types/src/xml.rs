@@ -6,14 +6,21 @@ mod xpath;
 
 use std::fmt::Write;
 
+use common::machine::headroom::Reserved;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt::{self, Interrupted};
 use uppsala::{Document, Parser, XmlError};
-pub use xpath::XPath;
+pub use xpath::{XPath, XPathResult};
 
 use crate::error::ValueError;
+use crate::size;
 
 /// The deepest nesting of elements, as in libxml2.
 const DEPTH_MAX: u32 = 256;
+/// The library has no interruption points, so it works on a longer text [`interrupt::detached`].
+const SHORT_BYTES_MAX: usize = 16 << 10;
+/// What an element, a text or an attribute takes in the library's tree, about.
+const NODE_BYTES: usize = 300;
 
 /// The pseudo-attributes of `<?xml … ?>` that a value keeps.
 #[derive(Clone, Copy, Default)]
@@ -61,7 +68,57 @@ fn read(text: &str) -> Result<Document<'_>, XmlError> {
 
 /// A document need not declare its prefixes to be a value.
 fn check(text: &str) -> Result<(), XmlError> {
-    Parser::with_namespace_aware(false).with_max_depth(DEPTH_MAX).parse(text).map(drop)
+    fn check_here(text: &str) -> Result<(), XmlError> {
+        let _reserved = size::granted(reserve_tree(text));
+        Parser::with_namespace_aware(false).with_max_depth(DEPTH_MAX).parse(text).map(drop)
+    }
+    if text.len() <= SHORT_BYTES_MAX {
+        return check_here(text);
+    }
+    let text = text.to_owned();
+    interrupt::detached(move || check_here(&text))
+}
+
+fn reserve_tree(text: &str) -> Result<Reserved, Interrupted> {
+    size::reserve_memory(memchr::memchr2_iter(b'<', b'=', text.as_bytes()).count() * NODE_BYTES)
+}
+
+/// Refuses content that a function has built if it is too deep to be read again.
+pub fn check_nesting(content: &str) -> Result<(), ValueError> {
+    const UNPARSED: [(&str, &str); 3] = [("!--", "-->"), ("![CDATA[", "]]>"), ("?", "?>")];
+    // A level takes at least `<a></a>`.
+    if content.len() < 7 * (DEPTH_MAX as usize - 1) {
+        return Ok(());
+    }
+    let (mut depth, mut rest) = (0_u32, content);
+    while let Some((_, tag)) = rest.split_once('<') {
+        interrupt::tick();
+        if let Some((_, end)) = UNPARSED.iter().find(|(start, _)| tag.starts_with(start)) {
+            rest = tag.split_once(end).map_or("", |(_, after)| after);
+            continue;
+        }
+        // The value of an attribute may contain `>`.
+        let mut quote = None;
+        let is_end = |character: char| {
+            match (quote, character) {
+                (None, '"' | '\'') => quote = Some(character),
+                (Some(open), _) if open == character => quote = None,
+                _ => {}
+            }
+            quote.is_none() && character == '>'
+        };
+        let Some((inside, after)) = tag.split_once(is_end) else { break };
+        rest = after;
+        if inside.starts_with('/') {
+            depth = depth.saturating_sub(1);
+        } else if depth + 1 >= DEPTH_MAX {
+            // Content is read inside one more element.
+            return Err(Interrupted::TooDeep.into());
+        } else if !inside.starts_with('!') && !inside.ends_with('/') {
+            depth += 1;
+        }
+    }
+    Ok(())
 }
 
 /// Content may have any number of elements, and text between them.
@@ -150,6 +207,7 @@ pub fn with_root(
 /// Appends a text as character data, or as the value of an attribute.
 pub fn escape(text: &str, in_attribute: bool, out: &mut String) {
     for character in text.chars() {
+        size::check_written(out.len());
         match character {
             '&' => out.push_str("&amp;"),
             '<' => out.push_str("&lt;"),

@@ -1,7 +1,7 @@
 //! Cooperative interruption of work that computes for long without reaching an `await`.
 //!
 //! Work runs under a [`Signal`] ([`run`], [`Task`]), and its long loops call [`check`], [`tick`] or
-//! [`Pace::step`]. A check does two things:
+//! [`Pace::step`]. A check does three things:
 //!
 //! - If the signal is raised, it unwinds to the innermost [`run`], which returns [`Interrupted`].
 //!   It unwinds instead of returning an error because checks also occur in callbacks of libraries,
@@ -9,6 +9,8 @@
 //!   may swallow an interrupt. No panic hook runs.
 //! - If the work has held its thread for [`SLICE`], the runtime's other tasks, its timers and its
 //!   I/O move to another thread.
+//! - If the work has held it for longer, and has used up the [`headroom`] of the process, it
+//!   unwinds likewise.
 //!
 //! A long step that can have no check inside is [`detached`]: it runs on another thread, and an
 //! interrupted statement does not wait for it.
@@ -31,6 +33,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::error::Report;
+use crate::machine::headroom;
 use crate::sqlstate::SqlState;
 use crate::tasks;
 
@@ -42,6 +45,7 @@ pub const SLICE: Duration = Duration::from_millis(1);
 const RELEASE_INTERVAL_MAX: Duration = Duration::from_millis(64);
 /// Calls of [`tick`] for one check.
 const TICKS_PER_CHECK: usize = 1_024;
+const BYTES_PER_TICK: usize = 64;
 /// Steps of a [`Pace`] for one check, at most.
 const STRIDE_MAX: u32 = 32;
 /// A [`Pace`] whose checks are closer than this makes fewer.
@@ -51,6 +55,11 @@ const STRIDE_TIME: Duration = Duration::from_micros(100);
 pub trait Signal: Any + Send + Sync {
     /// Called about once per [`SLICE`] by each thread that works under the signal.
     fn is_raised(&self) -> bool;
+
+    /// Whether the work is at a point where it may be ended for want of memory or stack.
+    fn may_end(&self) -> bool {
+        true
+    }
 }
 
 impl Signal for AtomicBool {
@@ -59,13 +68,33 @@ impl Signal for AtomicBool {
     }
 }
 
-/// The work was ended by its signal.
+/// Why work was ended by unwinding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Interrupted;
+pub enum Interrupted {
+    /// Its signal was raised.
+    Cancelled,
+    /// It has used up the [`headroom`] of the process.
+    OutOfMemory,
+    /// A value would be larger than any may be.
+    TooLarge,
+    /// It has used up its [stack](super::stack).
+    TooDeep,
+}
 
 impl From<Interrupted> for Report {
-    fn from(_: Interrupted) -> Self {
-        Self::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")
+    fn from(cause: Interrupted) -> Self {
+        match cause {
+            Interrupted::Cancelled => {
+                Self::new(SqlState::QUERY_CANCELED, "canceling statement due to user request")
+            }
+            Interrupted::OutOfMemory => Self::new(SqlState::OUT_OF_MEMORY, "out of memory")
+                .with_detail("The values or the plan of the statement take more than is left."),
+            Interrupted::TooLarge => Self::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "out of memory")
+                .with_detail("Cannot enlarge string buffer to more than 1073741823 bytes."),
+            Interrupted::TooDeep => {
+                Self::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
+            }
+        }
     }
 }
 
@@ -102,11 +131,10 @@ pub fn run<T>(signal: Arc<dyn Signal>, work: impl FnOnce() -> T) -> Result<T, In
     });
     let result = catch_unwind(AssertUnwindSafe(work));
     drop(SIGNALS.with_borrow_mut(Vec::pop));
-    match result {
-        Ok(value) => Ok(value),
-        Err(payload) if payload.is::<Interrupted>() => Err(Interrupted),
-        Err(payload) => resume_unwind(payload),
-    }
+    result.map_err(|payload| match payload.downcast::<Interrupted>() {
+        Ok(cause) => *cause,
+        Err(panic) => resume_unwind(panic),
+    })
 }
 
 /// A future that runs under a signal, and lets the runtime poll its I/O and timers after each
@@ -147,7 +175,7 @@ impl<F> Task<F> {
         if self.used >= self.yields_at {
             self.yields_at = self.used + SLICE;
             return if self.signal.is_raised() {
-                Poll::Ready(Err(Interrupted))
+                Poll::Ready(Err(Interrupted::Cancelled))
             } else {
                 defer(context)
             };
@@ -201,7 +229,19 @@ pub fn current() -> Option<Arc<dyn Signal>> {
 
 /// Ends the running work as a check does.
 pub fn unwind() -> ! {
-    resume_unwind(Box::new(Interrupted))
+    end(Interrupted::Cancelled)
+}
+
+/// The same for any cause. Outside [`run`] it ends the work as a panic does.
+pub fn end(cause: Interrupted) -> ! {
+    resume_unwind(Box::new(cause))
+}
+
+/// Ends the running work, unless it has no signal or is at a point where it must go on.
+pub(super) fn end_if_possible(cause: Interrupted) {
+    if !std::thread::panicking() && current().is_some_and(|signal| signal.may_end()) {
+        end(cause);
+    }
 }
 
 /// An interruption point. It reads the clock: call it between steps of a microsecond or more.
@@ -227,6 +267,12 @@ pub fn ticks(count: usize) {
             check();
         }
     }
+}
+
+/// As the calls of [`tick`] in the time that it takes to copy or search so many bytes.
+#[inline]
+pub fn copying(bytes: usize) {
+    ticks(bytes / BYTES_PER_TICK);
 }
 
 /// An interruption point that looks at the signals now, however short the running poll is.
@@ -280,7 +326,8 @@ pub fn detached<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) ->
     match ended {
         Ok(Ok(Ok(value))) => value,
         Ok(Err(panic)) => resume_unwind(panic),
-        Ok(Ok(Err(Interrupted))) | Err(_) => {
+        Ok(Ok(Err(cause))) => end(cause),
+        Err(_) => {
             abandoned.store(true, Ordering::Relaxed);
             unwind()
         }
@@ -334,6 +381,9 @@ fn check_at(now: Instant) {
     check_now();
     schedule.look_at = now + SLICE;
     if now >= schedule.release_at {
+        if schedule.release_interval > SLICE && headroom::is_overrun() {
+            end_if_possible(Interrupted::OutOfMemory);
+        }
         tasks::release_thread();
         schedule.release_interval = RELEASE_INTERVAL_MAX.min(2 * schedule.release_interval);
         schedule.release_at = Instant::now() + schedule.release_interval;
@@ -357,8 +407,8 @@ mod tests {
 
     #[test]
     fn any_raised_signal_ends_the_innermost_work() {
-        assert_eq!(run(flag(false), || run(flag(true), spin)), Ok(Err(Interrupted)));
-        assert_eq!(run(flag(true), || run(flag(false), spin)), Ok(Err(Interrupted)));
+        assert_eq!(run(flag(false), || run(flag(true), spin)), Ok(Err(Interrupted::Cancelled)));
+        assert_eq!(run(flag(true), || run(flag(false), spin)), Ok(Err(Interrupted::Cancelled)));
         assert_eq!(run(flag(true), || uninterrupted(check_before_long_step)), Ok(()));
         assert!(current().is_none());
     }
@@ -371,7 +421,7 @@ mod tests {
             tasks::spawn("raise", async move { raised.store(true, Ordering::Relaxed) });
             run(signal, spin)
         });
-        assert_eq!(work.await.unwrap(), Err(Interrupted));
+        assert_eq!(work.await.unwrap(), Err(Interrupted::Cancelled));
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -390,7 +440,7 @@ mod tests {
             resumed.recv().unwrap();
             spin();
         };
-        assert_eq!(run(signal, || detached(step)), Err(Interrupted));
+        assert_eq!(run(signal, || detached(step)), Err(Interrupted::Cancelled));
         resume.send(()).unwrap();
         assert_eq!(
             ended.recv_timeout(Duration::from_secs(60)),

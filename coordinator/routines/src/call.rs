@@ -11,6 +11,7 @@ use common::datum::Datum;
 use common::error::{ErrorKind, Report};
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
+use common::tasks::stack;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{BoundCall, OutputColumn};
 use executor::prepared::Prepared;
@@ -40,10 +41,6 @@ use crate::names::VariableNames;
 use crate::programs::{PROGRAMS_MAX, Programs};
 use crate::returned::row_value;
 use crate::slots::{Shape, Slot};
-
-/// A step of a call begins with at least so much stack, or gets another one of that size.
-const STACK_LEAST: usize = 1 << 20;
-const STACK_BYTES: usize = 4 << 20;
 
 /// A function that can be run for arguments of some types.
 pub(crate) struct Ready {
@@ -103,14 +100,11 @@ impl Ready {
     }
 }
 
-/// Runs a step of a call where there is stack enough.
+/// A call as one level of a recursion.
 pub(super) fn on_stack<'a, T: 'a>(
     running: impl Future<Output = T> + Send + 'a,
 ) -> BoxFuture<'a, T> {
-    let mut running: BoxFuture<'a, T> = Box::pin(running);
-    Box::pin(std::future::poll_fn(move |context| {
-        stacker::maybe_grow(STACK_LEAST, STACK_BYTES, || Future::poll(running.as_mut(), context))
-    }))
+    Box::pin(stack::Guarded::new(running))
 }
 
 /// Runs a function: its value, or the rows of its set as an array.

@@ -14,6 +14,7 @@ use functions::sizes::{check_value, value_bytes};
 use functions::typed_expr::TypedExpr;
 use plpgsql::tree::{Target, VariableId};
 use types::error::ValueError;
+use types::size;
 use types::text::strings;
 use types::value::array;
 
@@ -83,7 +84,10 @@ impl Interpreter<'_> {
         let Slot::Value(_, whole) = &mut self.slots[variable.0] else {
             return Err(Report::internal("a row is neither an array nor a text"));
         };
-        self.unmeasured_bytes += value_bytes(part);
+        let bytes = value_bytes(part);
+        common::tasks::interrupt::copying(bytes);
+        check_value(part).map_err(|error| error.report())?;
+        self.unmeasured_bytes += bytes;
         if self.unmeasured_bytes > UNMEASURED_BYTES_MAX {
             self.unmeasured_bytes = 0;
             check_value(whole).map_err(|error| error.report())?;
@@ -120,13 +124,9 @@ fn append_text(whole: &mut Datum, suffix: &Datum) -> Result<(), ValueError> {
         *whole = Datum::Null;
         return Ok(());
     };
-    let length = text.len();
+    let _reserved = size::reserve_more(text.len(), suffix.len())?;
     strings::append(text, suffix);
-    let checked = check_value(whole);
-    if let (Err(_), Datum::Text(text)) = (&checked, whole) {
-        text.truncate(length);
-    }
-    checked
+    Ok(())
 }
 
 /// Changes an array; NULL counts as an empty one.
@@ -152,6 +152,7 @@ fn append_element(old: &mut Array, element: Datum) -> Result<(), ValueError> {
 }
 
 fn append_all(old: &mut Array, more: Array) -> Result<(), ValueError> {
+    let _reserved = size::reserve_array(more.len(), 0)?;
     match grown(old, 0, more.len()).filter(|_| more.dimensions().len() <= 1) {
         Some(dimension) => edit(old, vec![dimension], |all| all.extend(more.into_elements())),
         None => *old = array::concatenate(old, &more)?,
@@ -164,6 +165,7 @@ fn set_element(old: &mut Array, subscripts: &[i32], element: Datum) -> Result<()
         let gap = |from: i32, to: i32| if from < to { to.abs_diff(from) as usize } else { 0 };
         let (before, after) = (gap(subscript, dimension.lower), gap(dimension.upper(), subscript));
         if let Some(dimension) = grown(old, before, after).filter(|_| before + after > 0) {
+            let _reserved = size::reserve_array(before + after, 0)?;
             edit(old, vec![dimension], |all| {
                 all.resize(all.len() + before + after - 1, Datum::Null);
                 all.insert(all.len() - before.saturating_sub(1), element);

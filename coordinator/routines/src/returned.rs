@@ -142,6 +142,7 @@ impl Interpreter<'_> {
                 format!("a function that returns more than {ROWS_MAX} rows is not supported"),
             ));
         }
+        types::size::check(&row)?;
         self.rows.push(row);
         Ok(())
     }

@@ -4,6 +4,7 @@
 use datafusion::common::{Column, ScalarValue, TableReference};
 use datafusion::logical_expr::Expr;
 use functions::effects::{has_part, has_subquery, needs_guard, waits};
+use functions::evaluation::chains::conjunction;
 use functions::routines::has_call;
 use logical::nested::is_reference;
 use logical::relation::{Item, Relation, TableItem};
@@ -51,7 +52,7 @@ impl<'a> SingleTable<'a> {
             };
         };
         let conditions = conditions.into_iter().rev().map(|one| over_row(one, item));
-        let filter = conditions.collect::<Option<Vec<_>>>()?.into_iter().reduce(Expr::and);
+        let filter = conjunction(conditions.collect::<Option<Vec<_>>>()?);
         let outputs = outputs.iter().map(|one| over_row(one, item)).collect::<Option<_>>()?;
         Some(Self { item, is_tree, filter, outputs })
     }

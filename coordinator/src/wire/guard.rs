@@ -111,6 +111,10 @@ impl Signal for Limits {
         !self.phase.has_begun()
             && (self.reached().is_some() || self.hangup.get().is_some_and(Hangup::has_happened))
     }
+
+    fn may_end(&self) -> bool {
+        !self.phase.has_begun()
+    }
 }
 
 impl Limits {
@@ -120,7 +124,7 @@ impl Limits {
         } else if self.has_committed.load(Ordering::Relaxed) {
             None
         } else if self.cancel.is_raised() {
-            Some(Interrupted.into())
+            Some(Interrupted::Cancelled.into())
         } else {
             self.deadline.filter(|deadline| deadline.at <= Instant::now()).map(Deadline::error)
         }
@@ -142,7 +146,7 @@ impl Limits {
         };
         tokio::select! {
             () = self.end.raised() => shut_down(),
-            () = self.cancel.raised() => Interrupted.into(),
+            () = self.cancel.raised() => Interrupted::Cancelled.into(),
             report = too_late => report,
         }
     }
@@ -350,9 +354,10 @@ pub(super) async fn without_panic(
 
 /// The same for a part that does not wait.
 pub(super) fn caught<T>(work: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
-        Err(Report::new(SqlState::INTERNAL_ERROR, "internal error: the server's log tells more")
-            .into())
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|payload| {
+        let message = "internal error: the server's log tells more";
+        let cause = payload.downcast_ref::<Interrupted>().map(|cause| Report::from(*cause));
+        Err(cause.unwrap_or_else(|| Report::new(SqlState::INTERNAL_ERROR, message)).into())
     })
 }
 

@@ -6,7 +6,9 @@ use arrow::array::{Array, ArrayRef, RecordBatch};
 use common::columns::{self, cell_field};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::machine::headroom;
 use common::row::{Field, RowReader};
+use common::tasks::interrupt::{self, Interrupted};
 use common::types::SqlType;
 use compiler::bound::OutputColumn;
 use executor::result::stream::ResultStream;
@@ -24,6 +26,8 @@ use crate::wire::portal::Formats;
 
 /// Before a value that is NULL.
 const NULL_LENGTH: [u8; 4] = (-1_i32).to_be_bytes();
+/// The length of a message has 31 bits.
+const OUTPUT_BYTES_MAX: usize = i32::MAX as usize;
 
 enum Source {
     Stored {
@@ -43,6 +47,8 @@ enum Source {
 pub(super) struct ValueWriter {
     types: Vec<SqlType>,
     binary: Vec<bool>,
+    /// Whether a column's values are rows, whose text can be far longer than they are.
+    has_rows: bool,
     settings: FormatSettings,
     /// Who knows the names of objects; only when a column's values are such.
     names: Option<Arc<dyn object_names::ObjectNames>>,
@@ -112,13 +118,13 @@ impl RowCursor {
             match &mut self.source {
                 Source::Stored { rows, next } => {
                     let Some(row) = rows.rows.get(*next) else { return Ok((sent, false)) };
-                    self.writer.put_stored(connection, rows, row)?;
+                    self.writer.limited(guard, || self.writer.put_stored(connection, rows, row))?;
                     *next += 1;
                     sent += 1;
                 }
                 Source::Values(values) => {
                     let Some(row) = values.next() else { return Ok((sent, false)) };
-                    self.writer.put_values(connection, &row)?;
+                    self.writer.limited(guard, || self.writer.put_values(connection, &row))?;
                     sent += 1;
                 }
                 Source::Batches { stream, batch, next } => {
@@ -135,7 +141,8 @@ impl RowCursor {
                     };
                     let rows = (current.num_rows() - *next)
                         .min(usize::try_from(limit - sent).unwrap_or(usize::MAX));
-                    let done = self.writer.put_batch(connection, current, *next, rows)?;
+                    let put = || self.writer.put_batch(connection, current, *next, rows);
+                    let done = self.writer.limited(guard, put)?;
                     *next += done;
                     sent += done as u64;
                     self.sent += done as u64;
@@ -162,12 +169,22 @@ impl ValueWriter {
     pub(super) fn new(types: Vec<SqlType>, binary: Vec<bool>, session: &SessionState) -> Self {
         let names = session.object_names(&types);
         Self {
+            has_rows: types.iter().any(|ty| ty.scalar.is_row()),
             types,
             binary,
             settings: *session.settings.format(),
             names,
             transcoder: Transcoder::of(session),
         }
+    }
+
+    /// Writes rows, under the statement's limits if that may take long.
+    fn limited<T>(
+        &self,
+        guard: &Guard,
+        put: impl FnOnce() -> Result<T, Report>,
+    ) -> Result<T, Failure> {
+        if self.has_rows { guard.compute(put) } else { Ok(put()?) }
     }
 
     fn put_row(
@@ -270,6 +287,12 @@ impl ValueWriter {
         let start = out.len();
         out.extend_from_slice(&[0; 4]);
         let written = write(out);
+        // A row can show one large value any number of times.
+        if out.len() > OUTPUT_BYTES_MAX {
+            interrupt::end(Interrupted::TooLarge);
+        } else if !headroom::note(out.len() - start) {
+            interrupt::end(Interrupted::OutOfMemory);
+        }
         let length = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);
         out[start..start + 4].copy_from_slice(&length.to_be_bytes());
         written

@@ -94,6 +94,7 @@ impl RowState for Documents {
         let Some(members) = &self.text else { return Ok(Datum::Null) };
         let members = members.strip_prefix(LINE).unwrap_or(members);
         let text = if self.object { format!("{{ {members} }}") } else { format!("[{members}]") };
+        parse::check_nesting(&text)?;
         if self.is_unique {
             refuse_duplicates(&text, false)?;
         }

@@ -231,6 +231,7 @@ impl RowState for Joined {
     fn update(&mut self, args: &[Datum]) -> Result<(), ValueError> {
         let Some(value) = args.first().and_then(content) else { return Ok(()) };
         let delimiter = args.get(1).and_then(content).unwrap_or_default();
+        let _reserved = types::size::reserve_more(self.bytes.len(), delimiter.len() + value.len())?;
         self.skip.get_or_insert(delimiter.len());
         self.bytes.extend_from_slice(delimiter);
         self.bytes.extend_from_slice(value);

@@ -28,6 +28,7 @@ use crate::definition::{Call, Definition, columns};
 use crate::error::{internal, raise, raise_row};
 use crate::family::Family;
 use crate::kernels::on_array;
+use crate::large_values::sizes::check_value;
 
 pub(crate) static FAMILY: Family = Family::new(definitions);
 
@@ -65,7 +66,9 @@ fn run(
         for row in 0..array.len() {
             pace.step();
             let value = cell(array, row, from).map_err(raise_row)?;
-            values.push(cast_value(&value, from, call.result, &env).map_err(raise)?);
+            let cast = cast_value(&value, from, call.result, &env).map_err(raise)?;
+            check_value(&cast).map_err(raise)?;
+            values.push(cast);
         }
         array_from(call.result, &values).map_err(raise_row)
     })

@@ -8,11 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use types::error::ValueError;
+pub use types::size::check as check_value;
+use types::size::{VALUE_BYTES_MAX, content_bytes};
 
-/// PostgreSQL's largest value.
-const VALUE_BYTES_MAX: usize = 0x3fff_ffff;
-/// What a numeric of everyday size takes beside its `Datum`.
-const NUMERIC_BYTES: usize = 16;
 /// What an allocation takes beside its content.
 const ALLOCATION_BYTES: usize = 16;
 
@@ -37,46 +35,15 @@ pub fn row_bytes(row: &[Datum]) -> usize {
     size_of::<Vec<Datum>>() + ALLOCATION_BYTES + row.iter().map(value_bytes).sum::<usize>()
 }
 
-/// The bytes of a value's parts that vary in size.
-fn content_bytes(value: &Datum) -> usize {
-    match value {
-        Datum::Text(text) => text.len(),
-        Datum::Bytea(bytes) => bytes.len(),
-        Datum::Numeric(_) => NUMERIC_BYTES,
-        Datum::Array(elements) => elements.iter().map(content_bytes).sum(),
-        _ => 0,
-    }
-}
-
-/// Refuses a value that PostgreSQL cannot hold.
-pub fn check_value(value: &Datum) -> Result<(), ValueError> {
-    if content_bytes(value) < VALUE_BYTES_MAX {
-        return Ok(());
-    }
-    Err(match value {
-        Datum::Array(_) => ValueError::new(
-            SqlState::PROGRAM_LIMIT_EXCEEDED,
-            format!("array size exceeds the maximum allowed ({VALUE_BYTES_MAX})"),
-        ),
-        _ => out_of_memory(
-            SqlState::PROGRAM_LIMIT_EXCEEDED,
-            format!("Cannot enlarge string buffer to more than {VALUE_BYTES_MAX} bytes."),
-        ),
-    })
-}
-
 /// Refuses to go on when a call has filled so much memory.
 pub(crate) fn check_result(bytes: usize) -> Result<(), ValueError> {
     let limit = RESULT_BYTES_MAX.load(Ordering::Relaxed);
     if bytes <= limit {
         return Ok(());
     }
-    Err(out_of_memory(
-        SqlState::OUT_OF_MEMORY,
-        format!(
-            "The results of a function take more than the {limit} bytes that statements may use."
-        ),
-    ))
+    Err(out_of_memory(format!(
+        "The results of a function take more than the {limit} bytes that statements may use."
+    )))
 }
 
 /// Refuses so many bytes as the values of one column, which are found by offsets of 32 bits.
@@ -84,15 +51,14 @@ pub(crate) fn check_column(bytes: usize) -> Result<(), ValueError> {
     if bytes <= VALUE_BYTES_MAX {
         return Ok(());
     }
-    Err(out_of_memory(
-        SqlState::OUT_OF_MEMORY,
-        format!("The values of one column of a batch take more than {VALUE_BYTES_MAX} bytes."),
-    ))
+    Err(out_of_memory(format!(
+        "The values of one column of a batch take more than {VALUE_BYTES_MAX} bytes."
+    )))
 }
 
-fn out_of_memory(sqlstate: SqlState, detail: String) -> ValueError {
+fn out_of_memory(detail: String) -> ValueError {
     ValueError::Other {
-        sqlstate,
+        sqlstate: SqlState::OUT_OF_MEMORY,
         message: "out of memory".to_owned(),
         detail: Some(detail),
         hint: None,

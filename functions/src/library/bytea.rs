@@ -3,9 +3,10 @@
 use common::datum::Datum;
 use common::tasks::interrupt;
 use sha2::digest::Digest;
+use types::error::ValueError;
 use types::text::{bytes, encodings};
 
-use crate::definition::{Definition, row, text};
+use crate::definition::{Args, Definition, row, text};
 
 /// Bytes that are hashed in the time of one [`interrupt::tick`], and between two interruption
 /// points.
@@ -14,8 +15,8 @@ const PIECE_BYTES: usize = 1 << 16;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
-        row("||(bytea,bytea) bytea", |a| Ok(bytea([a.bytes(0)?, a.bytes(1)?].concat()))),
-        row("byteacat(bytea,bytea) bytea", |a| Ok(bytea([a.bytes(0)?, a.bytes(1)?].concat()))),
+        row("||(bytea,bytea) bytea", concatenated),
+        row("byteacat(bytea,bytea) bytea", concatenated),
         row("length(bytea) int4", |a| Ok(Datum::Int4(bytes::length(a.bytes(0)?)))),
         row("octet_length(bytea) int4", |a| Ok(Datum::Int4(bytes::length(a.bytes(0)?)))),
         row("bit_length(bytea) int4", |a| {
@@ -79,6 +80,12 @@ pub(crate) fn definitions() -> Vec<Definition> {
         }));
     }
     out
+}
+
+fn concatenated(args: &Args<'_>) -> Result<Datum, ValueError> {
+    let (left, right) = (args.bytes(0)?, args.bytes(1)?);
+    let _reserved = types::size::reserve(left.len() + right.len())?;
+    Ok(Datum::Bytea([left, right].concat().into()))
 }
 
 fn bytea(value: impl AsRef<[u8]>) -> Datum {

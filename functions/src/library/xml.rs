@@ -47,7 +47,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
     }));
     for arguments in ["text,xml", "text,xml,text[]"] {
         out.push(row(&format!("xpath({arguments}) xml[]"), |a| {
-            Ok(Datum::Array(evaluate(a)?.values().into_iter().map(Datum::Text).collect()))
+            Ok(Datum::Array(evaluate(a, true)?.values.into_iter().map(Datum::Text).collect()))
         }));
         out.push(row(&format!("xpath_exists({arguments}) bool"), exists));
     }
@@ -67,21 +67,22 @@ fn serialize(args: &Args<'_>) -> Result<Datum, ValueError> {
 }
 
 fn exists(args: &Args<'_>) -> Result<Datum, ValueError> {
-    Ok(Datum::Bool(evaluate(args)?.exists()))
+    Ok(Datum::Bool(evaluate(args, false)?.exists))
 }
 
-fn evaluate<'a>(args: &Args<'a>) -> Result<XPath<'a>, ValueError> {
+fn evaluate(args: &Args<'_>, wants_values: bool) -> Result<xml::XPathResult, ValueError> {
     let names: Vec<Option<&str>> =
         if args.len() > 2 { args.texts(2)?.collect() } else { Vec::new() };
-    let pair = |pair: &[Option<&'a str>]| match pair {
-        [Some(prefix), Some(uri)] => Ok((*prefix, *uri)),
+    let pair = |pair: &[Option<&str>]| match pair {
+        [Some(prefix), Some(uri)] => Ok(((*prefix).to_owned(), (*uri).to_owned())),
         [_, _] => {
             fail(SqlState::NULL_VALUE_NOT_ALLOWED, "neither namespace name nor URI may be null")
         }
         _ => fail(SqlState::DATA_EXCEPTION, "invalid array for XML namespace mapping"),
     };
     let namespaces = names.chunks(2).map(pair).collect::<Result<Vec<_>, _>>()?;
-    XPath::evaluate(args.text(0)?, args.text(1)?, &namespaces)
+    let (expression, document) = (args.text(0)?.to_owned(), args.text(1)?.to_owned());
+    XPath { expression, document, namespaces, wants_values }.evaluate()
 }
 
 /// Appends a value in the form of its type in XML Schema.
@@ -109,6 +110,7 @@ fn write(
             return Ok(());
         }
         Datum::Text(markup) if ty.scalar == Scalar::Xml && !in_attribute => {
+            let _reserved = types::size::reserve_more(out.len(), markup.len())?;
             out.push_str(markup);
             return Ok(());
         }
@@ -154,6 +156,7 @@ fn element(args: &Args<'_>) -> Result<Datum, ValueError> {
     for at in first_content..args.len() {
         write(args.value(at), args.ty(at), false, format, &mut out)?;
     }
+    xml::check_nesting(&out)?;
     text(format!("{out}</{name}>"))
 }
 
@@ -165,5 +168,6 @@ fn forest(args: &Args<'_>) -> Result<Datum, ValueError> {
         write(args.value(at), args.ty(at), false, &args.settings().format, &mut out)?;
         out = out + "</" + name + ">";
     }
+    xml::check_nesting(&out)?;
     if out.is_empty() { Ok(Datum::Null) } else { text(out) }
 }

@@ -25,6 +25,7 @@ pub(crate) mod windows;
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
+use common::tasks::stack;
 use common::types::{Scalar, SqlType};
 use functions::error::FunctionError;
 use functions::resolve::{self, AggregateCall};
@@ -42,7 +43,8 @@ use crate::typing::{of_type, row_of};
 impl Binder<'_> {
     pub(crate) fn expression(&self, expr: &ast::Expr, env: &Environment<'_>) -> Result<Expr> {
         self.copies_left.set(self.copies_left.get() + 1);
-        let value = self.by_kind(expr, env).map_err(|error| placed(expr, error))?;
+        let value =
+            stack::guarded(|| self.by_kind(expr, env)).map_err(|error| placed(expr, error))?;
         // What is left of a cast keeps its own.
         let focus = if value.focus.position().is_some() { value.focus } else { expr.focus };
         Ok(Expr { span: expr.span, focus, ..value })
@@ -106,7 +108,7 @@ impl Binder<'_> {
             }
             Written::ArrayQuery(query) => self.array_query(query, env),
             Written::Array(elements) => self.array(self.all(elements, env)?),
-            Written::Row { entries, .. } => self.entries(entries, env).map(row_of),
+            Written::Row { entries, .. } => self.row_constructor(entries, env),
             Written::Case(case) => self.case(case, env),
             Written::Cast(value, ty) => self.written_cast(value, ty, env),
             Written::Collate(value, collation) => self.collate(value, collation, env),
@@ -115,6 +117,16 @@ impl Binder<'_> {
                 self.special(*special, self.all(arguments, env)?)
             }
         }
+    }
+
+    fn row_constructor(&self, entries: &[ast::Expr], env: &Environment<'_>) -> Result<Expr> {
+        const ENTRIES_MAX: usize = 1_664;
+        let entries = self.entries(entries, env)?;
+        if entries.len() > ENTRIES_MAX {
+            let message = format!("ROW expressions can have at most {ENTRIES_MAX} entries");
+            return Err(BindError::new(SqlState::TOO_MANY_COLUMNS, message));
+        }
+        Ok(row_of(entries))
     }
 
     fn session_value(&self, name: &'static str, digits: Option<u32>) -> Result<Expr> {

@@ -138,6 +138,7 @@ impl Scope {
 
     /// The column of a bare name, but no system column.
     pub(crate) fn listed(&self, name: &str) -> Result<Option<&Visible>> {
+        common::tasks::interrupt::ticks(self.star.len());
         only(self.star.iter().filter(|column| column.name() == name), name)
     }
 
@@ -164,6 +165,7 @@ impl Scope {
     /// Puts the items of another scope after these; the same name twice is 42712.
     pub(crate) fn append(&mut self, other: Self) -> Result<()> {
         for new in other.entries.iter().filter(|new| !new.item.name.is_empty()) {
+            common::tasks::interrupt::ticks(self.entries.len());
             // Tables of two schemas may have one name.
             let is_same = |known: &Entry| {
                 known.item.name == new.item.name

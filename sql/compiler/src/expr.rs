@@ -11,6 +11,7 @@
 //! | `subquery` | subqueries in expressions |
 //! | `domain` | domain constraints |
 //! | `standalone` | expressions outside a statement, such as defaults and checks |
+//! | `extent` | the limits on the size and the height of the result |
 //! | `positions` | the position of an error |
 
 pub(crate) mod aggregates;
@@ -20,6 +21,7 @@ mod changed_settings;
 
 pub(crate) mod domain;
 
+mod extent;
 pub(crate) mod hypothetical;
 pub(crate) mod json;
 
@@ -39,10 +41,12 @@ use common::array::Array;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::tasks::stack;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
 use functions::collation::Derivation;
 use functions::context::CastContext;
+use functions::evaluation::chains::conjunction;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::keywords::Test;
@@ -65,17 +69,17 @@ pub(crate) fn sets_not_allowed(what: &str) -> CompileError {
 
 impl Compiler<'_> {
     pub(crate) fn expression(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
-        let Some(steps_left) = self.steps_left.get().checked_sub(1) else {
-            let message = "the statement is too complex: too many of its parts are repeated";
-            return Err(CompileError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
-        };
+        let steps_left =
+            self.steps_left.get().checked_sub(1).ok_or_else(extent::too_many_repeated)?;
         self.steps_left.set(steps_left);
         let before = env.truth.get();
         env.truth.set(truth_below(tree, before));
-        let bound = self.expression_of(tree, env);
+        let bound = stack::guarded(|| self.expression_of(tree, env));
         env.truth.set(before);
 
-        self.with_changed_settings(tree, bound.map_err(|error| placed(tree, error))?, env)
+        let bound = bound.map_err(|error| placed(tree, error))?;
+        self.check_extent(&tree.kind, &bound.expr, steps_left)?;
+        self.with_changed_settings(tree, bound, env)
     }
 
     fn expression_of(&self, tree: &Tree, env: &Environment<'_>) -> Result<TypedExpr> {
@@ -208,15 +212,12 @@ impl Compiler<'_> {
                 vec![value]
             }
         };
-        let mut all: Option<Expr> = None;
+        let mut tests = Vec::with_capacity(entries.len());
         for entry in entries {
             let value = resolve::leave_open(&self.cx(), entry)?.expr;
-            let test = if negated { value.is_not_null() } else { value.is_null() };
-            all = Some(match all {
-                None => test,
-                Some(before) => before.and(test),
-            });
+            tests.push(if negated { value.is_not_null() } else { value.is_null() });
         }
+        let all = conjunction(tests);
         Ok(TypedExpr::new(all.unwrap_or_else(|| datafusion::logical_expr::lit(true)), Scalar::Bool))
     }
 

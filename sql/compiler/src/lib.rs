@@ -50,7 +50,7 @@ pub use expr::standalone::{
     IndexPart, bind_check, bind_copy_condition, bind_expression, bind_expression_in,
     bind_index_part, bind_parameter_value, bind_stored, one_row_of, trigger_rows,
 };
-pub use view::{column_origins, needs_primary_key};
+pub use view::{check_view_limits, column_origins, needs_primary_key};
 
 pub use statement::compile;
 pub use view::updatable::updatable_columns;

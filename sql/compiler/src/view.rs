@@ -10,16 +10,14 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use functions::context::{ParameterTypes, SessionSettings};
+use logical::relation::with_stack;
 use tree::Query;
 
 use crate::context::Compiler;
 use crate::context::plan::Plan;
 use crate::context::relation::Output;
 use crate::context::scope::{ScopeColumn, ScopeTable};
-use crate::error::{CompileError, Result};
-
-/// How deep views may stand in views.
-const NESTING_MAX: usize = 64;
+use crate::error::Result;
 
 impl Compiler<'_> {
     /// Does something with the query of a view, with the privileges of its owner.
@@ -29,14 +27,9 @@ impl Compiler<'_> {
         view: &ViewInfo,
         compile: impl FnOnce(&Query) -> Result<T>,
     ) -> Result<T> {
-        if self.owners.borrow().len() >= NESTING_MAX {
-            return Err(CompileError::new(
-                SqlState::STATEMENT_TOO_COMPLEX,
-                "stack depth limit exceeded",
-            ));
-        }
         self.owners.borrow_mut().push(info.oid);
-        let done = self.in_definition(|| compile(&self.binder().view(view)?.intact()?));
+        let query = || compile(&self.binder().view(view)?.intact()?);
+        let done = self.in_definition(|| with_stack(query));
         self.owners.borrow_mut().pop();
         done
     }
@@ -83,6 +76,22 @@ fn columns_of(
     let (reader, parameters) = (settings.for_definition(), ParameterTypes::default());
     let compiler = Compiler::new(catalog, &reader, &parameters, view.query.size());
     Ok(compiler.query(&compiler.binder().view(view)?.intact()?, None, None)?.columns)
+}
+
+/// Refuses a view whose query is within the limits by itself, but not as a part of another.
+pub fn check_view_limits(
+    info: &RelationInfo,
+    catalog: &dyn CatalogView,
+    settings: &SessionSettings,
+) -> Result<(), Report> {
+    let Some(view) = &info.view else { return Ok(()) };
+    let parameters = ParameterTypes::default();
+    let compiler = Compiler::new(catalog, settings, &parameters, 0);
+    match compiler.depth.nested(|| compiler.view(info, view)).map_err(Report::from) {
+        Err(error) if error.sqlstate == SqlState::STATEMENT_TOO_COMPLEX => Err(error),
+        // Any other error depends on who reads the view, and when.
+        _ => Ok(()),
+    }
 }
 
 /// For each column of a view, the relation and column that it shows unchanged, if any.

@@ -139,7 +139,7 @@ pub fn grouping_arguments(call: &Expr) -> Option<&[Expr]> {
 /// Runs one level of a recursion over relations, on a new stack if little is left.
 pub fn with_stack<T>(work: impl FnOnce() -> T) -> T {
     common::tasks::interrupt::check();
-    stacker::maybe_grow(1 << 20, 16 << 20, work)
+    common::tasks::stack::guarded(work)
 }
 
 /// Rows with their columns.

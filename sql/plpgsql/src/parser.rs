@@ -29,9 +29,6 @@ use crate::tree::{
 
 /// How deep statements may nest.
 const NESTING_MAX: usize = 150;
-/// A level that finds less stack than this goes on on another one of the second size.
-const STACK_LEAST: usize = 256 * 1024;
-const STACK_BYTES: usize = 4 * 1024 * 1024;
 /// PL/pgSQL's reserved words, which name nothing unless they are quoted.
 const RESERVED: [&str; 24] = [
     "all", "begin", "by", "case", "declare", "else", "end", "execute", "for", "foreach", "from",
@@ -308,7 +305,7 @@ impl<'a> Parser<'a> {
             return Err(Report::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded"));
         }
         self.depth += 1;
-        let result = stacker::maybe_grow(STACK_LEAST, STACK_BYTES, || read(self));
+        let result = common::tasks::stack::guarded(|| read(self));
         self.depth -= 1;
         result
     }

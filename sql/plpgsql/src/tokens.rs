@@ -35,6 +35,7 @@ pub(crate) fn tokenize(text: &str) -> Result<Vec<Token>, Report> {
     let mut tokens = Vec::new();
     let mut at = 0;
     while let Some(first) = text[at..].chars().next() {
+        common::tasks::interrupt::tick();
         let rest = &text[at..];
         if first.is_whitespace() {
             at += first.len_utf8();

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use common::datum::Datum;
+use common::tasks::stack;
 use common::types::Scalar;
 use common::version::PostgresVersion;
 use tree::keywords::LockPolicy;
@@ -151,11 +152,14 @@ impl Printer<'_> {
             self.line(level.indent),
         );
         let set_in = |text: String| format!("({}{text}{line})", self.line(inner.indent));
-        let mut text =
-            match !before.is_empty() || last_kind(first).is_some_and(|own| own != kind(&run[0])) {
-                true => set_in(self.set_operations(first, before, naming, inner)) + " ",
-                false => side(first, naming, level) + &line,
-            };
+        let mut text = match !before.is_empty()
+            || last_kind(first).is_some_and(|own| own != kind(&run[0]))
+        {
+            true => {
+                set_in(stack::guarded(|| self.set_operations(first, before, naming, inner))) + " "
+            }
+            false => side(first, naming, level) + &line,
+        };
         let hidden = Naming { is_visible: false, ..naming };
         for (at, SetOperation { operator, all, right }) in run.iter().enumerate() {
             text.extend([only_if(at > 0, &line), operator.keyword(), only_if(*all, " ALL")]);

@@ -15,6 +15,11 @@ const CASE_INDENT: usize = 4;
 
 impl Printer<'_> {
     pub(crate) fn expression(&self, value: &Expr, level: Level<'_>) -> Written {
+        common::tasks::interrupt::tick();
+        common::tasks::stack::guarded(|| self.by_kind(value, level))
+    }
+
+    fn by_kind(&self, value: &Expr, level: Level<'_>) -> Written {
         match &value.kind {
             Kind::Constant(constant) => self.constant(constant, value.ty),
             Kind::Parameter(number, _) => Form::Plain.of(format!("${number}")),

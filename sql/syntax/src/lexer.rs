@@ -27,6 +27,7 @@ use std::str::CharIndices;
 use common::error::Report;
 use common::ids::REFERENCE;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use sqlparser::dialect::{Dialect, PostgreSqlDialect};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{self, Location, Token, TokenWithSpan, Tokenizer, Word};
@@ -73,6 +74,7 @@ pub(crate) fn tokenize(
         counted: (0, 0),
     };
     while let Some((token, range)) = lexer.raw.next() {
+        interrupt::tick();
         lexer.read(token, range)?;
     }
     Ok((lexer.tokens, lexer.notices))
@@ -170,7 +172,13 @@ impl Iterator for RawTokens<'_> {
 
 fn raw_tokens<'a>(masked: &'a str, source: &str) -> Result<RawTokens<'a>, Report> {
     let mut all = Vec::with_capacity((masked.len() / 2).min(RESERVED_TOKENS_MAX));
-    let outcome = Tokenizer::new(&Postgres, masked).tokenize_with_location_into_buf(&mut all);
+    let outcome = Tokenizer::new(&Postgres, masked).tokenize_with_location_into_buf_with_mapper(
+        &mut all,
+        |token| {
+            interrupt::tick();
+            token
+        },
+    );
     let (characters, at) = (masked.char_indices(), Location::new(1, 1));
     let mut raw = RawTokens { tokens: all.into_iter(), characters, at };
     if outcome.is_ok() {

@@ -12,6 +12,8 @@ use std::sync::LazyLock;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::tokenizer::Token;
+pub(crate) use tree::height::Level;
+use tree::height::{HEIGHT_MAX, too_high};
 
 use crate::ast::{Ident, ObjectName};
 use crate::lexer::{self, Origin, Postgres, error_near, span_of};
@@ -20,20 +22,8 @@ use crate::position::Span;
 /// The result of a rule.
 pub(crate) type Parsed<T> = Result<T, Report>;
 
-/// Whoever works on a tree descends it recursively, so its height is limited. A level counts by
-/// the stack that binding and planning need for it.
-#[derive(Clone, Copy)]
-pub(crate) enum Level {
-    SetOperation = 2,
-    /// One more operator of a chain such as `a + b + c`.
-    Operator = 10,
-    /// An expression inside another.
-    Expression = 50,
-    Query = 120,
-}
-
-/// The greatest sum of the levels above a node.
-const HEIGHT_MAX: usize = 20_500;
+/// Rules may be nested this deep, also those that add nothing to the height of the tree.
+const RULES_MAX: usize = 6_500;
 
 /// An error at a position.
 pub(crate) fn error_at(code: SqlState, message: impl Into<String>, at: Span) -> Report {
@@ -75,6 +65,8 @@ pub(crate) struct Parser<'a> {
     depth: usize,
     /// The levels above the deepest node of the current subtree.
     deepest: usize,
+    /// The calls of [`Self::nested`] that have not returned.
+    open_rules: usize,
 }
 
 /// Runs a rule that must take all tokens of a text.
@@ -93,7 +85,10 @@ impl<'a> Parser<'a> {
     pub(crate) fn new(source: &'a str, origin: Origin) -> Parsed<(Self, Vec<Report>)> {
         let (tokens, notices) = lexer::tokenize(source, origin)?;
         let tokens = sqlparser::parser::Parser::new(&Postgres).with_tokens_with_locations(tokens);
-        Ok((Self { tokens, source, origin, last: Span::NONE, depth: 0, deepest: 0 }, notices))
+        Ok((
+            Self { tokens, source, origin, last: Span::NONE, depth: 0, deepest: 0, open_rules: 0 },
+            notices,
+        ))
     }
 
     /// The token after `ahead` others.
@@ -133,6 +128,7 @@ impl<'a> Parser<'a> {
 
     /// Takes the next token, and returns its span.
     pub(crate) fn advance(&mut self) -> Span {
+        common::tasks::interrupt::tick();
         let span = self.span();
         self.tokens.advance_token();
         self.last = span;
@@ -278,7 +274,12 @@ impl<'a> Parser<'a> {
         self.depth += level as usize;
         self.deepest = depth;
         self.deepen(level)?;
-        let node = rule(self)?;
+        if self.open_rules >= RULES_MAX {
+            return Err(too_high());
+        }
+        self.open_rules += 1;
+        let node = common::tasks::stack::guarded(|| rule(self))?;
+        self.open_rules -= 1;
         (self.depth, self.deepest) = (depth, self.deepest.max(deepest));
         Ok(node)
     }
@@ -286,13 +287,9 @@ impl<'a> Parser<'a> {
     /// Counts a new node above all that the current rule has parsed.
     pub(crate) fn deepen(&mut self, level: Level) -> Parsed<()> {
         self.deepest += level as usize;
-        // Printing adds parentheses.
+        // The texts of early formats were stored without a check of their printed height.
         let limit = if self.origin == Origin::Stored { 2 * HEIGHT_MAX } else { HEIGHT_MAX };
-        if self.deepest <= limit {
-            return Ok(());
-        }
-        Err(Report::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
-            .with_hint("The expressions or queries of the statement are nested too deeply."))
+        if self.deepest <= limit { Ok(()) } else { Err(too_high()) }
     }
 
     /// The syntax error at the next token.

@@ -65,7 +65,7 @@ impl Expr {
     /// Changes its type and what is below it.
     pub fn change_parts(&mut self, changer: &mut impl Changer) {
         changer.ty(&mut self.ty);
-        Parts(changer).operands(&mut self.kind);
+        common::tasks::stack::guarded(|| Parts(changer).operands(&mut self.kind));
     }
 }
 

@@ -3,14 +3,16 @@
 use common::collations::Collation;
 use common::datum::Datum;
 use common::ids::Oid;
+use common::tasks::stack;
 use common::types::{Scalar, SqlType};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::keywords::Test;
 use crate::{Aggregate, Call, ItemId, Query, Span};
 
 /// An expression with its type.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[derive(PartialEq, Debug, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Expr {
     pub kind: Kind,
     pub ty: SqlType,
@@ -20,6 +22,25 @@ pub struct Expr {
     /// Its operator, or else its first token.
     #[serde(skip)]
     pub focus: Span,
+}
+
+// The derived code for the many kinds has large frames, so each level is guarded.
+impl Clone for Expr {
+    fn clone(&self) -> Self {
+        Self { kind: stack::guarded(|| self.kind.clone()), ..*self }
+    }
+}
+
+impl Serialize for Expr {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        stack::guarded(|| Self::serialize(self, serializer))
+    }
+}
+
+impl<'de> Deserialize<'de> for Expr {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        stack::guarded(|| Self::deserialize(deserializer))
+    }
 }
 
 /// The kinds of expression.

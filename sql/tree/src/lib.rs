@@ -20,6 +20,7 @@ mod call;
 mod change;
 mod dml;
 mod expr;
+pub mod height;
 pub mod keywords;
 mod query;
 mod span;

@@ -22,15 +22,19 @@ impl<'t> Node<'t> {
         std::iter::from_fn(move || {
             let node = first.take().or_else(|| pending.0.pop())?;
             let known = pending.0.len();
-            match node {
-                _ if !enters(node) => {}
-                Self::Expr(expr) => pending.operands(expr),
-                Self::Query(query) => pending.clauses(query),
-                Self::Source(source) => pending.source(source),
+            if enters(node) {
+                pending.children(node);
             }
             pending.0[known..].reverse();
             Some(node)
         })
+    }
+
+    /// The nodes directly below it.
+    pub(crate) fn children(self) -> Vec<Self> {
+        let mut pending = Pending(Vec::new());
+        pending.children(self);
+        pending.0
     }
 
     /// All expressions, also those of subqueries.
@@ -71,6 +75,14 @@ impl Expr {
 struct Pending<'t>(Vec<Node<'t>>);
 
 impl<'t> Pending<'t> {
+    fn children(&mut self, node: Node<'t>) {
+        match node {
+            Node::Expr(expr) => self.operands(expr),
+            Node::Query(query) => self.clauses(query),
+            Node::Source(source) => self.source(source),
+        }
+    }
+
     fn all(&mut self, values: impl IntoIterator<Item = &'t Expr>) {
         self.0.extend(values.into_iter().map(Node::Expr));
     }

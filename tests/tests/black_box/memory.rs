@@ -2,6 +2,8 @@
 //! no process grows with their data.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod extremes;
+
 use std::time::Duration;
 
 use tests::client::{Client, ClientError};

@@ -18,7 +18,7 @@ use crate::copy::{CopyFormat, CopyOptions};
 use crate::error::ValueError;
 
 /// A row longer than this is refused.
-const ROW_BYTES_MAX: usize = 1 << 28;
+const ROW_BYTES_MAX: usize = crate::size::VALUE_BYTES_MAX;
 
 /// How lines end; found out from the first one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -194,7 +194,10 @@ impl CopyReader {
     fn split(&mut self, from: usize, to: usize) -> Result<CopyRow<'_>, ValueError> {
         self.unescaped.clear();
         self.taking = from..to;
-        if self.options.format != CopyFormat::Binary {
+        if self.columns == 0 && from == to {
+            // An empty line is otherwise one empty field.
+            self.spans.clear();
+        } else if self.options.format != CopyFormat::Binary {
             self.spans.clear();
             let line = &self.buffer[from..to];
             let mut splitter = Splitter {

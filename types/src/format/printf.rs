@@ -3,11 +3,9 @@
 use common::sqlstate::SqlState;
 
 use crate::error::ValueError;
+use crate::size::{self, VALUE_BYTES_MAX};
 use crate::text::quoting::{quote_ident, quote_literal};
 use crate::text::strings::append_repeated;
-
-/// The widest field; PostgreSQL counts in 32 bits and refuses what it cannot allocate.
-const WIDTH_MAX: usize = 0x3fff_ffff;
 
 /// One argument of `format`: its text, and the number that it is as a width.
 pub trait FormatArguments {
@@ -199,12 +197,14 @@ fn converted(value: Option<String>, letter: char) -> Result<String, ValueError> 
 
 fn pad(out: &mut String, value: &str, width: usize, left: bool) -> Result<(), ValueError> {
     let padding = width.saturating_sub(value.chars().count());
-    if padding > WIDTH_MAX {
+    if padding > VALUE_BYTES_MAX {
         return Err(ValueError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
             "requested length too large",
         ));
     }
+    common::tasks::interrupt::ticks(1 + value.len());
+    let _reserved = size::reserve_more(out.len(), value.len() + padding)?;
     if left {
         out.push_str(value);
     }

@@ -89,7 +89,8 @@ impl Polygon {
     pub fn is_same(&self, other: &Self) -> bool {
         let count = self.0.len();
         let fits = |at: &dyn Fn(usize) -> usize| {
-            self.0.iter().enumerate().all(|(i, corner)| other.0[at(i)].is_at(*corner))
+            let corners = self.0.iter().inspect(|_| common::tasks::interrupt::tick());
+            corners.enumerate().all(|(i, corner)| other.0[at(i)].is_at(*corner))
         };
         count == other.0.len()
             && (0..count).any(|start| {

@@ -123,7 +123,9 @@ impl Circle {
             return refuse(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many points requested");
         }
         let step = Real(2.0 * PI) / Real(f64::from(corners));
+        let _reserved = crate::size::reserve(corners.unsigned_abs() as usize * size_of::<Point>())?;
         let corner = |at: i32| {
+            common::tasks::interrupt::tick();
             let angle = step * Real(f64::from(at));
             Point {
                 x: self.center.x - self.radius * Real(angle.0.cos()),

@@ -1,5 +1,7 @@
 //! Segments: where they cross and what is next to them.
 
+use common::tasks::interrupt;
+
 use super::real::Real;
 use super::{Line, Point, Segment};
 
@@ -34,6 +36,7 @@ impl Segment {
 
     /// Whether the ways over a point are no longer than the segment.
     pub fn contains(self, point: Point) -> bool {
+        interrupt::tick();
         (point.distance(self.0) + point.distance(self.1)).is_near(self.length())
     }
 
@@ -44,6 +47,7 @@ impl Segment {
     }
 
     pub fn crossing(self, other: Self) -> Option<Point> {
+        interrupt::tick();
         self.crossing_with_line(other.line()).filter(|point| other.contains(*point))
     }
 

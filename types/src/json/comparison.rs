@@ -6,7 +6,7 @@ use common::numeric::Numeric;
 use common::tasks::interrupt;
 
 use crate::error::ValueError;
-use crate::json::parse::{Json, parse_jsonb};
+use crate::json::parse::{Json, key_order, parse_jsonb};
 
 /// The order of kinds.
 fn rank(value: &Json) -> u8 {
@@ -92,7 +92,8 @@ fn contains_deep(a: &Json, b: &Json) -> bool {
     interrupt::tick();
     match (a, b) {
         (Json::Object(a), Json::Object(b)) => b.iter().all(|(key, wanted)| {
-            a.iter().any(|(name, value)| name == key && contains_deep(value, wanted))
+            a.binary_search_by(|(name, _)| key_order(name, key))
+                .is_ok_and(|at| contains_deep(&a[at].1, wanted))
         }),
         (Json::Array(a), Json::Array(b)) => {
             b.iter().all(|wanted| a.iter().any(|value| contains_deep(value, wanted)))
@@ -106,8 +107,8 @@ fn has(value: &Json, key: &str) -> bool {
     interrupt::tick();
     let is_key = |value: &Json| matches!(value, Json::String(text) if text == key);
     match value {
-        Json::Object(members) => members.iter().any(|(name, _)| name == key),
-        Json::Array(elements) => elements.iter().any(is_key),
+        Json::Object(members) => members.binary_search_by(|(name, _)| key_order(name, key)).is_ok(),
+        Json::Array(elements) => elements.iter().inspect(|_| interrupt::tick()).any(is_key),
         scalar => is_key(scalar),
     }
 }

@@ -2,10 +2,13 @@
 //! `jsonb_strip_nulls`, `jsonb_pretty`.
 
 use common::sqlstate::SqlState;
+use common::tasks::{interrupt, stack};
 
 use crate::error::ValueError;
 use crate::json::parse::{Json, canonicalize, parse_json, parse_jsonb, write_string};
 use crate::json::{bad_argument, path_index};
+use crate::size;
+use crate::text::strings::append_repeated;
 
 fn is_scalar(value: &Json) -> bool {
     !matches!(value, Json::Array(_) | Json::Object(_))
@@ -38,11 +41,15 @@ pub fn delete_key(a: &str, key: &str) -> Result<String, ValueError> {
 /// `a - keys`.
 pub fn delete_keys(a: &str, keys: &[&str]) -> Result<String, ValueError> {
     let mut value = parse_jsonb(a)?;
+    let is_listed = |text: &str| {
+        interrupt::ticks(keys.len());
+        keys.contains(&text)
+    };
     match &mut value {
-        Json::Object(members) => members.retain(|(name, _)| !keys.contains(&name.as_str())),
-        Json::Array(elements) => elements.retain(
-            |element| !matches!(element, Json::String(text) if keys.contains(&text.as_str())),
-        ),
+        Json::Object(members) => members.retain(|(name, _)| !is_listed(name)),
+        Json::Array(elements) => {
+            elements.retain(|element| !matches!(element, Json::String(text) if is_listed(text)))
+        }
         _ => return Err(bad_argument("cannot delete from scalar")),
     }
     Ok(value.to_text())
@@ -168,7 +175,9 @@ fn change_member(
 ) -> Result<(), ValueError> {
     let found = members.iter().position(|(name, _)| name == key);
     match (found, what) {
-        (Some(at), _) if !is_last => return change_at(&mut members[at].1, path, level + 1, what),
+        (Some(at), _) if !is_last => {
+            return stack::guarded(|| change_at(&mut members[at].1, path, level + 1, what));
+        }
         (Some(at), Change::Delete) => {
             members.remove(at);
         }
@@ -202,7 +211,9 @@ fn change_element(
     let at = if index < 0 { length + i64::from(index) } else { i64::from(index) };
     let found = usize::try_from(at).ok().filter(|_| at < length);
     match (found, what) {
-        (Some(at), _) if !is_last => return change_at(&mut elements[at], path, level + 1, what),
+        (Some(at), _) if !is_last => {
+            return stack::guarded(|| change_at(&mut elements[at], path, level + 1, what));
+        }
         (Some(at), Change::Delete) => {
             elements.remove(at);
         }
@@ -287,6 +298,10 @@ fn assign_at(
                 );
             };
             if at >= elements.len() {
+                let added = at + 1 - elements.len();
+                drop(size::reserve(added * "null, ".len())?);
+                let _reserved = size::reserve_memory(added * size_of::<Json>())?;
+                elements.reserve_exact(added);
                 elements.resize(at, Json::Null);
                 elements.push(next());
             }
@@ -363,8 +378,9 @@ pub fn pretty(a: &str) -> Result<String, ValueError> {
 
 fn write_pretty(value: &Json, depth: usize, out: &mut String) {
     fn line(depth: usize, out: &mut String) {
+        size::check_written(out.len());
         out.push('\n');
-        out.extend(std::iter::repeat_n("    ", depth));
+        append_repeated(out, "    ", depth);
     }
     match value {
         Json::Array(elements) => {

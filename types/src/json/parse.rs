@@ -9,13 +9,14 @@ use std::cmp::Ordering;
 
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
-use common::tasks::interrupt;
+use common::tasks::{interrupt, stack};
 
 use crate::datetime::moment::Moment;
 use crate::error::ValueError;
+use crate::size;
 
-/// Arrays and objects may be nested this deep; the reader is recursive.
-const DEPTH_MAX: usize = 1_000;
+/// Arrays and objects may be nested this deep, whether they are read or built.
+const DEPTH_MAX: usize = 10_000;
 
 /// A JSON value; in a jsonb the keys of objects are in canonical order and unique.
 #[derive(Clone, Debug)]
@@ -54,6 +55,34 @@ pub fn validate(text: &str) -> Result<(), ValueError> {
     let mut reader = Reader::new(text, false);
     let valid = reader.skip_value(0).and_then(|()| reader.expect_end());
     valid.map_err(|error| reader.located(error))
+}
+
+/// Refuses a document that a function has built if it is too deep to be read again.
+pub fn check_nesting(text: &str) -> Result<(), ValueError> {
+    if text.len() < 2 * DEPTH_MAX {
+        return Ok(());
+    }
+    let (mut depth, mut bytes) = (0_usize, text.bytes());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            b' ' | b'\t' | b'\n' | b'\r' | b',' | b':' => {}
+            _ => Reader::check_depth(depth)?,
+        }
+        if depth > DEPTH_MAX {
+            return Reader::check_depth(depth);
+        }
+        // Brackets in a string mean nothing.
+        while byte == b'"'
+            && let Some(inside) = bytes.next().filter(|inside| *inside != b'"')
+        {
+            if inside == b'\\' {
+                bytes.next();
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The canonical text of a jsonb.
@@ -370,12 +399,11 @@ impl<'a> Reader<'a> {
         Self::check_depth(depth)?;
         match self.peek() {
             None => Err(ended()),
-            Some(b'{') => self.object(depth),
+            Some(b'{') => stack::guarded(|| self.object(depth)),
             Some(b'[') => {
                 let mut elements = Vec::new();
-                self.each_element(|reader| {
-                    elements.push(reader.value(depth + 1)?);
-                    Ok(())
+                stack::guarded(|| {
+                    self.each_element(|reader| reader.value(depth + 1).map(|it| elements.push(it)))
                 })?;
                 Ok(Json::Array(elements))
             }
@@ -385,7 +413,10 @@ impl<'a> Reader<'a> {
                 if self.keep_text {
                     return Ok(Json::Number(text.to_owned()));
                 }
-                crate::numeric::input::parse_numeric(text).map(|n| Json::Number(n.to_string()))
+                // An exponent makes many digits of few.
+                let digits = crate::numeric::input::parse_numeric(text)?.to_string();
+                interrupt::copying(digits.len());
+                Ok(Json::Number(digits))
             }
             Some(b'}' | b']' | b',' | b':') => Err(self.unexpected("Expected JSON value")),
             Some(_) => Ok(match self.word()? {
@@ -413,8 +444,12 @@ impl<'a> Reader<'a> {
         Self::check_depth(depth)?;
         match self.peek() {
             None => Err(ended()),
-            Some(b'{') => self.each_member_raw(|reader, _| reader.skip_value(depth + 1)),
-            Some(b'[') => self.each_element(|reader| reader.skip_value(depth + 1)),
+            Some(b'{') => {
+                stack::guarded(|| self.each_member_raw(|reader, _| reader.skip_value(depth + 1)))
+            }
+            Some(b'[') => {
+                stack::guarded(|| self.each_element(|reader| reader.skip_value(depth + 1)))
+            }
             Some(b'}' | b']' | b',' | b':') => Err(self.unexpected("Expected JSON value")),
             Some(_) => self.token(),
         }
@@ -524,6 +559,7 @@ pub fn write_string(text: &str, out: &mut String) {
             0..=0x1f => "",
             _ => continue,
         };
+        size::check_written(out.len());
         out.push_str(&text[from..at]);
         if escaped.is_empty() {
             out.push_str(&format!("\\u{byte:04x}"));
@@ -532,6 +568,7 @@ pub fn write_string(text: &str, out: &mut String) {
         }
         from = at + 1;
     }
+    interrupt::copying(text.len());
     out.push_str(&text[from..]);
     out.push('"');
 }
@@ -539,14 +576,14 @@ pub fn write_string(text: &str, out: &mut String) {
 impl Json {
     /// Appends the canonical text.
     pub fn write(&self, out: &mut String) {
-        interrupt::tick();
+        size::check_written(out.len());
         match self {
             Self::Null => out.push_str("null"),
             Self::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
             Self::Number(text) => out.push_str(text),
             Self::String(text) => write_string(text, out),
             Self::Moment(moment) => write_string(&moment.text(), out),
-            Self::Array(elements) => {
+            Self::Array(elements) => stack::guarded(|| {
                 out.push('[');
                 for (i, element) in elements.iter().enumerate() {
                     if i > 0 {
@@ -555,8 +592,8 @@ impl Json {
                     element.write(out);
                 }
                 out.push(']');
-            }
-            Self::Object(members) => {
+            }),
+            Self::Object(members) => stack::guarded(|| {
                 out.push('{');
                 for (i, (key, value)) in members.iter().enumerate() {
                     if i > 0 {
@@ -567,7 +604,7 @@ impl Json {
                     value.write(out);
                 }
                 out.push('}');
-            }
+            }),
         }
     }
 

@@ -14,7 +14,7 @@ use bigdecimal::ToPrimitive;
 use common::error::SqlError;
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
-use common::tasks::interrupt;
+use common::tasks::{interrupt, stack};
 
 use super::items::{self, Item, children, is_array, is_container, number};
 use super::object_ids::ObjectIds;
@@ -132,7 +132,7 @@ impl<'a> Evaluator<'a> {
         if !self.is_lax {
             return Ok(!self.sequence(chain, scope)?.is_empty());
         }
-        match self.chain(chain, scope, &mut Sink::Probe) {
+        match stack::guarded(|| self.chain(chain, scope, &mut Sink::Probe)) {
             Err(Stop::Found) => Ok(true),
             outcome => outcome.map(|()| false),
         }
@@ -140,7 +140,7 @@ impl<'a> Evaluator<'a> {
 
     fn sequence(&mut self, chain: &Chain, scope: Scope<'_, 'a>) -> Result<Vec<Item<'a>>, Stop> {
         let mut found = Vec::new();
-        self.chain(chain, scope, &mut Sink::Collect(&mut found))?;
+        stack::guarded(|| self.chain(chain, scope, &mut Sink::Collect(&mut found)))?;
         Ok(found)
     }
 
@@ -213,7 +213,7 @@ impl<'a> Evaluator<'a> {
         sink: &mut Sink<'_, 'a>,
     ) -> Flow {
         interrupt::tick();
-        match (steps, sink) {
+        stack::guarded(|| match (steps, sink) {
             ([], Sink::Probe) => Err(Stop::Found),
             ([], Sink::Collect(found)) => {
                 found.push(item);
@@ -227,7 +227,7 @@ impl<'a> Evaluator<'a> {
                     .try_for_each(|element| self.step(step, rest, element, scope, sink))
             }
             ([step, rest @ ..], sink) => self.step(step, rest, item, scope, sink),
-        }
+        })
     }
 
     /// Applies one step, and sends what it yields through the rest.
@@ -416,7 +416,7 @@ impl<'a> Evaluator<'a> {
 
     fn condition(&mut self, chain: &Chain, scope: Scope<'_, 'a>) -> Result<Truth, Stop> {
         match &chain.head {
-            Head::Predicate(predicate) => self.predicate(predicate, scope),
+            Head::Predicate(predicate) => stack::guarded(|| self.predicate(predicate, scope)),
             _ => Err(error(SqlState::INTERNAL_ERROR, "a jsonpath condition is no predicate")),
         }
     }
@@ -491,6 +491,7 @@ impl<'a> Evaluator<'a> {
     fn any(&self, tests: impl Iterator<Item = Result<Truth, ValueError>>) -> Result<Truth, Stop> {
         let (decisive, mut result) = (self.is_lax.then_some(true), Some(false));
         for test in tests {
+            interrupt::tick();
             match test.map_err(Stop::Fatal)? {
                 truth if truth == decisive => return Ok(truth),
                 Some(false) => {}

@@ -6,6 +6,7 @@ use std::cmp::Ordering;
 
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use super::{Arithmetic, Comparison};
 use crate::datetime::moment::Moment;
@@ -41,17 +42,20 @@ pub(super) fn children<'a>(item: &Item<'a>) -> Vec<Item<'a>> {
             _ => Vec::new(),
         }
     }
-    match item {
+    let all: Vec<Item<'a>> = match item {
         Cow::Borrowed(json) => of(json),
         Cow::Owned(json) => {
             of(json).into_iter().map(|child| Cow::Owned(child.into_owned())).collect()
         }
-    }
+    };
+    interrupt::ticks(all.len());
+    all
 }
 
 pub(super) fn member<'a>(item: &Item<'a>, key: &str) -> Option<Item<'a>> {
     fn of<'j>(json: &'j Json, key: &str) -> Option<&'j Json> {
         let Json::Object(members) = json else { return None };
+        interrupt::ticks(members.len());
         members.iter().find(|(name, _)| name == key).map(|(_, value)| value)
     }
     match item {
@@ -153,6 +157,9 @@ pub(super) fn compare(
 }
 
 fn compare_values(op: Comparison, left: &Json, right: &Json) -> Option<bool> {
+    if let Json::Number(text) | Json::String(text) = left {
+        interrupt::copying(text.len());
+    }
     let order = match (left, right) {
         (Json::Null, Json::Null) => Ordering::Equal,
         (Json::Bool(left), Json::Bool(right)) => left.cmp(right),

@@ -43,6 +43,7 @@ fn error_at(what: &str, near: &str) -> ValueError {
 pub(super) fn tokens(text: &str) -> Vec<(Token, String)> {
     let (mut out, mut rest) = (Vec::new(), text.trim_ascii_start());
     while let Some(first) = rest.chars().next() {
+        common::tasks::interrupt::tick();
         let found = match rest.strip_prefix("/*").map(|comment| comment.split_once("*/")) {
             Some(Some((_, after))) => {
                 rest = after.trim_ascii_start();

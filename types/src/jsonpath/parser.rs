@@ -4,6 +4,8 @@
 //! what is wanted where.
 
 use common::sqlstate::SqlState;
+use common::tasks::interrupt::{self, Interrupted};
+use common::tasks::stack;
 
 use super::conversions::Conversion;
 use super::lexer::{Token, syntax_error, tokens};
@@ -13,8 +15,10 @@ use crate::json::parse::Json;
 use crate::numeric::input::parse_numeric;
 use crate::regexp::{Flags, Regexp};
 
-/// Expressions may be nested this deep.
-const DEPTH_MAX: usize = 100;
+/// The greatest height of an operand.
+const HEIGHT_MAX: usize = 10_000;
+/// Parentheses and brackets may be nested this deep. The printed form of any path stays within it.
+const DEPTH_MAX: usize = HEIGHT_MAX + 3;
 
 pub(super) fn parse(text: &str) -> Result<Path, ValueError> {
     let mut parser =
@@ -79,20 +83,23 @@ impl Parser {
         found
     }
 
-    fn or(&mut self) -> Result<Chain, ValueError> {
-        self.depth += 1;
-        if self.depth > DEPTH_MAX {
-            return Err(ValueError::new(
-                SqlState::STATEMENT_TOO_COMPLEX,
-                "stack depth limit exceeded",
-            ));
+    /// Runs a rule inside parentheses or brackets.
+    fn nested<T>(&mut self, rule: fn(&mut Self) -> Result<T, ValueError>) -> Result<T, ValueError> {
+        if self.depth >= DEPTH_MAX {
+            return Err(Interrupted::TooDeep.into());
         }
+        self.depth += 1;
+        let parsed = stack::guarded(|| rule(self));
+        self.depth -= 1;
+        parsed
+    }
+
+    fn or(&mut self) -> Result<Chain, ValueError> {
         let mut left = self.and()?;
         while self.take("||") {
             let right = self.and()?;
             left = predicate(Predicate::Or(self.condition(left)?, self.condition(right)?));
         }
-        self.depth -= 1;
         Ok(left)
     }
 
@@ -107,12 +114,12 @@ impl Parser {
 
     /// An operand of a logical operator.
     fn condition(&self, chain: Chain) -> Result<Box<Chain>, ValueError> {
-        if is_condition(&chain) { Ok(Box::new(chain)) } else { Err(self.unexpected()) }
+        if is_condition(&chain) { as_operand(chain) } else { Err(self.unexpected()) }
     }
 
     /// An operand of any other operator.
     fn value(&self, chain: Chain) -> Result<Box<Chain>, ValueError> {
-        if is_condition(&chain) { Err(self.unexpected()) } else { Ok(Box::new(chain)) }
+        if is_condition(&chain) { Err(self.unexpected()) } else { as_operand(chain) }
     }
 
     fn comparison(&mut self) -> Result<Chain, ValueError> {
@@ -120,7 +127,7 @@ impl Parser {
             let operand = match self.peek() {
                 Token::Sign("(") => {
                     self.at += 1;
-                    let inner = self.or()?;
+                    let inner = self.nested(Self::or)?;
                     self.expect(")")?;
                     inner
                 }
@@ -161,7 +168,7 @@ impl Parser {
                 Token::Variable(name) => Head::Variable(name),
                 _ => return Err(self.unexpected()),
             };
-            let initial = Box::new(Chain { head, steps: Vec::new() });
+            let initial = Box::new(Chain::new(head));
             return Ok(predicate(Predicate::StartsWith(self.value(left)?, initial)));
         }
         if self.word("like_regex") {
@@ -185,7 +192,7 @@ impl Parser {
             if !self.word("unknown") {
                 return Err(self.unexpected());
             }
-            return Ok(predicate(Predicate::IsUnknown(Box::new(left))));
+            return Ok(predicate(Predicate::IsUnknown(as_operand(left)?)));
         }
         Ok(left)
     }
@@ -224,30 +231,24 @@ impl Parser {
         while let Token::Sign(sign @ ("+" | "-")) = self.peek() {
             signs.push(*sign == "-");
             self.at += 1;
-            if signs.len() > DEPTH_MAX {
-                return Err(ValueError::new(
-                    SqlState::STATEMENT_TOO_COMPLEX,
-                    "stack depth limit exceeded",
-                ));
-            }
         }
         let mut chain = self.accessed()?;
         for negative in signs.into_iter().rev() {
+            interrupt::tick();
             chain = match chain {
                 // The sign of a number is the number's.
-                Chain { head: Head::Literal(Json::Number(digits)), steps } if steps.is_empty() => {
+                Chain { head: Head::Literal(Json::Number(digits)), steps, .. }
+                    if steps.is_empty() =>
+                {
                     let digits = match (negative, digits.strip_prefix('-')) {
                         (false, _) => digits,
                         (true, None) if digits.bytes().all(|b| matches!(b, b'0' | b'.')) => digits,
                         (true, Some(positive)) => positive.to_owned(),
                         (true, None) => format!("-{digits}"),
                     };
-                    Chain { head: Head::Literal(Json::Number(digits)), steps }
+                    Chain::new(Head::Literal(Json::Number(digits)))
                 }
-                operand => Chain {
-                    head: Head::Sign { negative, operand: self.value(operand)? },
-                    steps: Vec::new(),
-                },
+                operand => Chain::new(Head::Sign { negative, operand: self.value(operand)? }),
             };
         }
         Ok(chain)
@@ -256,12 +257,14 @@ impl Parser {
     fn accessed(&mut self) -> Result<Chain, ValueError> {
         let mut chain = self.primary()?;
         while let Some(step) = self.step()? {
-            chain.steps.push(step);
+            interrupt::tick();
+            chain.push(step);
         }
         Ok(chain)
     }
 
     fn primary(&mut self) -> Result<Chain, ValueError> {
+        interrupt::tick();
         let start = self.at;
         let head = match self.next() {
             Token::Sign("$") => Head::Root,
@@ -273,7 +276,7 @@ impl Parser {
                 ));
             }
             Token::Sign("(") => {
-                let inner = self.or()?;
+                let inner = self.nested(Self::or)?;
                 self.expect(")")?;
                 return Ok(inner);
             }
@@ -295,7 +298,7 @@ impl Parser {
                 }
                 "exists" => {
                     self.expect("(")?;
-                    let inner = self.or()?;
+                    let inner = self.nested(Self::or)?;
                     self.expect(")")?;
                     return Ok(predicate(Predicate::Exists(self.value(inner)?)));
                 }
@@ -309,18 +312,18 @@ impl Parser {
                 return Err(self.unexpected());
             }
         };
-        Ok(Chain { head, steps: Vec::new() })
+        Ok(Chain::new(head))
     }
 
     /// The accessor that occurs here, if one does.
     fn step(&mut self) -> Result<Option<Step>, ValueError> {
         if self.take("[") {
-            return self.subscripts().map(Some);
+            return self.nested(Self::subscripts).map(Some);
         }
         if self.take("?") {
             self.expect("(")?;
             self.in_filter += 1;
-            let condition = self.or()?;
+            let condition = self.nested(Self::or)?;
             self.in_filter -= 1;
             let condition = *self.condition(condition)?;
             self.expect(")")?;
@@ -435,11 +438,16 @@ impl Parser {
 }
 
 fn predicate(predicate: Predicate) -> Chain {
-    Chain { head: Head::Predicate(Box::new(predicate)), steps: Vec::new() }
+    Chain::new(Head::Predicate(Box::new(predicate)))
 }
 
 fn binary(op: Arithmetic, left: Box<Chain>, right: Box<Chain>) -> Chain {
-    Chain { head: Head::Binary(op, left, right), steps: Vec::new() }
+    Chain::new(Head::Binary(op, left, right))
+}
+
+/// All that goes into a higher chain passes here.
+fn as_operand(chain: Chain) -> Result<Box<Chain>, ValueError> {
+    if chain.height < HEIGHT_MAX { Ok(Box::new(chain)) } else { Err(Interrupted::TooDeep.into()) }
 }
 
 /// Whether a chain is a condition, and not a value that a condition may be made of.

@@ -9,7 +9,7 @@ use crate::error::ValueError;
 use crate::ltree::labels::Word;
 
 /// Reading, printing and matching recurse.
-const DEPTH_MAX: usize = 100;
+const DEPTH_MAX: usize = 1_000;
 
 /// An ltxtquery.
 #[derive(Debug)]
@@ -56,6 +56,13 @@ impl<'a> Condition<'a> {
     pub fn parse(mut text: &'a str) -> Result<Self, ValueError> {
         let node = list(&mut text, '|', DEPTH_MAX).filter(|_| text.trim_start().is_empty());
         node.map(Self).ok_or_else(|| ValueError::new(SqlState::SYNTAX_ERROR, "syntax error"))
+    }
+
+    /// The printed form of a text. That has more parentheses, and must be readable too.
+    pub(super) fn canonical(text: &str) -> Result<String, ValueError> {
+        let printed = Condition::parse(text)?.to_string();
+        Condition::parse(&printed)?;
+        Ok(printed)
     }
 
     /// Whether it holds for a path.

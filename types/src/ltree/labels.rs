@@ -3,6 +3,7 @@
 use std::fmt;
 
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 use crate::text::letters::Letters;
@@ -81,6 +82,7 @@ pub(super) struct Word<'a> {
 impl<'a> Word<'a> {
     /// The word that a text begins with, and the rest.
     pub(super) fn read(text: &'a str) -> Option<(Self, &'a str)> {
+        interrupt::tick();
         let (text, after) = split_label(text);
         let (marks, after) =
             after.split_at(after.find(|c| !"%@*".contains(c)).unwrap_or(after.len()));
@@ -95,6 +97,7 @@ impl<'a> Word<'a> {
 
     pub(super) fn names(self, label: &str) -> bool {
         let fits = |wanted: &str, found: &str| {
+            interrupt::tick();
             if self.is_prefix { found.starts_with(wanted) } else { found == wanted }
         };
         let is_same = |wanted: &str, found: &str| match self.ignores_case {

@@ -27,6 +27,7 @@ pub struct Pattern<'a> {
 impl<'a> Step<'a> {
     /// The error is where reading stopped.
     fn read(text: &'a str) -> Result<(Self, &'a str), &'a str> {
+        interrupt::tick();
         let mut step = Self { words: Vec::new(), is_negated: text.starts_with('!'), count: None };
         let mut rest = &text[usize::from(text.starts_with(['!', '*']))..];
         while !text.starts_with('*') {
@@ -93,6 +94,7 @@ impl<'a> Pattern<'a> {
         // For each number of labels, whether the steps so far can take just that many.
         let mut taken: Vec<bool> = (0..=labels.len()).map(|count| count == 0).collect();
         for step in &self.steps {
+            interrupt::ticks(taken.len());
             let ((least, most), mut next) = (step.count(), vec![false; taken.len()]);
             for from in (0..taken.len()).filter(|from| taken[*from]) {
                 let fitting = labels[from..]

@@ -126,6 +126,9 @@ pub fn parse_numeric(text: &str) -> Result<Numeric, ValueError> {
     let number = trim(text);
     let overflows =
         || ValueError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value overflows numeric format");
+    if has_too_many_digits(number) {
+        return Err(overflows());
+    }
     let value: Numeric = match number.parse() {
         Ok(value) => value,
         Err(_) if has_huge_exponent(number) => return Err(overflows()),
@@ -140,6 +143,18 @@ pub fn parse_numeric(text: &str) -> Result<Numeric, ValueError> {
         }
     }
     Ok(value)
+}
+
+/// Whether a text begins with more significant digits than any numeric has. Converting digits takes
+/// quadratic time and cannot be interrupted, so these are refused first.
+fn has_too_many_digits(text: &str) -> bool {
+    let digits_max = NUMERIC_WHOLE_DIGITS_MAX + usize::from(MAX_DISPLAY_SCALE);
+    if text.len() <= digits_max {
+        return false;
+    }
+    let significant = text.trim_start_matches(['+', '-', '0', '.']);
+    let mantissa = significant.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.');
+    mantissa.filter(u8::is_ascii_digit).nth(digits_max).is_some()
 }
 
 /// Whether a text would be a number if its exponent were smaller.

@@ -72,6 +72,7 @@ pub fn matches(regexp: &Regexp, text: &str, all: bool) -> Result<Vec<Match>, Val
                 "too many regular expression matches",
             ));
         }
+        common::tasks::interrupt::ticks(found.groups.len());
         out.push(found);
         Ok(all)
     })?;
@@ -203,7 +204,7 @@ pub fn replace(
         Ok(n == 0)
     })?;
     out.push(&text[copied..])?;
-    Ok(out.into_text())
+    out.into_text()
 }
 
 /// The replacement with `\1` … `\9`, `\&` and `\\` filled in.
@@ -215,6 +216,7 @@ fn append_replacement<'t>(
 ) -> Result<(), ValueError> {
     let mut rest = replacement;
     while let Some(at) = rest.find('\\') {
+        common::tasks::interrupt::tick();
         out.push(&rest[..at])?;
         rest = &rest[at + 1..];
         match rest.chars().next() {

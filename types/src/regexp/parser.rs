@@ -200,6 +200,7 @@ impl Parser<'_> {
     }
 
     pub(crate) fn next(&mut self) -> Option<char> {
+        common::tasks::interrupt::tick();
         let c = self.peek()?;
         self.rest = &self.rest[c.len_utf8()..];
         Some(c)

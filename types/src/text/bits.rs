@@ -2,9 +2,12 @@
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use common::types::Scalar;
 
 use crate::error::ValueError;
+use crate::size;
+use crate::text::strings::append_repeated;
 
 fn wrong_digit(kind: &str, digit: char) -> ValueError {
     ValueError::new(
@@ -30,8 +33,10 @@ fn binary(digits: &str) -> Result<String, ValueError> {
 }
 
 fn hexadecimal(digits: &str) -> Result<String, ValueError> {
+    let _reserved = size::reserve(digits.len() * 4)?;
     let mut out = String::with_capacity(digits.len() * 4);
     for digit in digits.chars() {
+        interrupt::tick();
         let value = digit.to_digit(16).ok_or_else(|| wrong_digit("hexadecimal", digit))?;
         out.push_str(&format!("{value:04b}"));
     }
@@ -55,7 +60,8 @@ pub fn fit(
             return Err(ValueError::new(SqlState::STRING_DATA_LENGTH_MISMATCH, message));
         }
         bits.truncate(wanted);
-        bits.extend(std::iter::repeat_n('0', wanted - bits.len()));
+        let (missing, _reserved) = (wanted - bits.len(), size::reserve(wanted)?);
+        append_repeated(&mut bits, "0", missing);
     } else if bits.len() > wanted {
         if !explicit {
             let message = format!("bit string too long for type bit varying({wanted})");
@@ -139,5 +145,8 @@ pub fn to_integer(bits: &str, width: usize, name: &str) -> Result<i64, ValueErro
 
 /// The lowest bits of a number, its sign in front of them.
 pub fn of_integer(number: i64, length: usize) -> String {
-    (0..length).rev().map(|at| if number >> at.min(63) & 1 == 1 { '1' } else { '0' }).collect()
+    let (mut bits, own) = (String::new(), length.min(64));
+    append_repeated(&mut bits, if number < 0 { "1" } else { "0" }, length - own);
+    bits.extend((0..own).rev().map(|at| if number >> at & 1 == 1 { '1' } else { '0' }));
+    bits
 }

@@ -40,14 +40,15 @@ pub fn position(bytes: &[u8], wanted: &[u8]) -> i32 {
 
 /// Without any of the listed bytes at the chosen ends.
 pub fn trim<'a>(bytes: &'a [u8], listed: &[u8], start: bool, end: bool) -> &'a [u8] {
-    let mut kept = bytes;
+    let (mut kept, mut is_listed) = (bytes, [false; 256]);
+    listed.iter().for_each(|byte| is_listed[usize::from(*byte)] = true);
     while let (true, [first, rest @ ..]) = (start, kept)
-        && listed.contains(first)
+        && is_listed[usize::from(*first)]
     {
         kept = rest;
     }
     while let (true, [rest @ .., last]) = (end, kept)
-        && listed.contains(last)
+        && is_listed[usize::from(*last)]
     {
         kept = rest;
     }

@@ -4,14 +4,13 @@ use common::sqlstate::SqlState;
 use common::tasks::interrupt;
 
 use crate::error::ValueError;
+use crate::size::{self, VALUE_BYTES_MAX};
 
 /// Bytes that are searched in the time of one [`interrupt::tick`].
 pub(crate) const BYTES_PER_TICK: usize = 16;
 /// Bytes that are copied between two interruption points.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// The longest value that PostgreSQL makes, in bytes with its header.
-const BYTES_MAX: usize = 0x3fff_ffff;
 /// Bytes of the longest character, by which PostgreSQL reckons.
 const CHARACTER_BYTES_MAX: usize = 4;
 
@@ -33,7 +32,7 @@ impl<'t> TextBuffer<'t> {
     const PARTS_MAX: usize = 1 << 14;
 
     pub(crate) fn push(&mut self, part: &'t str) -> Result<(), ValueError> {
-        if part.len() >= BYTES_MAX.saturating_sub(self.length) {
+        if part.len() >= VALUE_BYTES_MAX.saturating_sub(self.length) {
             let detail = format!(
                 "Cannot enlarge string buffer containing {} bytes by {} more bytes.",
                 self.length,
@@ -49,15 +48,17 @@ impl<'t> TextBuffer<'t> {
         self.length += part.len();
         self.parts.push(part);
         if self.parts.len() == Self::PARTS_MAX {
+            let _reserved = size::reserve(self.length - self.text.len())?;
             self.parts.drain(..).for_each(|part| append(&mut self.text, part));
         }
         Ok(())
     }
 
-    pub(crate) fn into_text(mut self) -> String {
+    pub(crate) fn into_text(mut self) -> Result<String, ValueError> {
+        let _reserved = size::reserve(self.length)?;
         self.text.reserve_exact(self.length - self.text.len());
         self.parts.into_iter().for_each(|part| append(&mut self.text, part));
-        self.text
+        Ok(self.text)
     }
 }
 
@@ -179,9 +180,11 @@ fn padding(text: &str, wanted: i32, fill: &str) -> Result<(usize, String), Value
     let keep = has.min(wanted);
     // Without anything to fill with, the text can only get shorter.
     let missing = if fill.is_empty() { 0 } else { wanted - keep };
-    if (keep + missing).saturating_mul(CHARACTER_BYTES_MAX) > BYTES_MAX - CHARACTER_BYTES_MAX {
+    if (keep + missing).saturating_mul(CHARACTER_BYTES_MAX) > VALUE_BYTES_MAX - CHARACTER_BYTES_MAX
+    {
         return Err(too_long());
     }
+    let _reserved = size::reserve(missing * fill.len().div_ceil(fill.chars().count().max(1)))?;
     Ok((
         byte_of(text, keep),
         fill.chars().cycle().take(missing).inspect(|_| interrupt::tick()).collect(),
@@ -226,7 +229,7 @@ pub fn replace(text: &str, from: &str, to: &str) -> Result<String, ValueError> {
         copied = at + found.len();
     }
     out.push(&text[copied..])?;
-    Ok(out.into_text())
+    out.into_text()
 }
 
 /// Characters of `from` replaced by those at the same positions of `to`; those without one vanish.
@@ -245,13 +248,14 @@ pub fn translate(text: &str, from: &str, to: &str) -> String {
 /// The text again and again.
 pub fn repeat(text: &str, count: i32) -> Result<String, ValueError> {
     let count = usize::try_from(count).unwrap_or(0);
-    if text.len().saturating_mul(count) > BYTES_MAX - CHARACTER_BYTES_MAX {
+    if text.len().saturating_mul(count) > VALUE_BYTES_MAX - CHARACTER_BYTES_MAX {
         return Err(too_long());
     }
     let length = text.len() * count;
     if length <= PIECE_BYTES {
         return Ok(text.repeat(count));
     }
+    let _reserved = size::reserve(length)?;
     let mut repeated = String::new();
     append_repeated(&mut repeated, text, count);
     Ok(repeated)
@@ -303,11 +307,12 @@ pub fn ascii(text: &str) -> i32 {
 /// The fields between separators. Without a separator, each character; an empty one separates
 /// nothing; an empty text has no fields.
 pub fn fields<'a>(text: &'a str, separator: Option<&str>) -> Vec<&'a str> {
+    let tick = |_: &&str| interrupt::tick();
     match separator {
         _ if text.is_empty() => Vec::new(),
-        None => text.char_indices().map(|(at, c)| &text[at..at + c.len_utf8()]).collect(),
+        None => text.split_inclusive(|_: char| true).inspect(tick).collect(),
         Some("") => vec![text],
-        Some(separator) => text.split(separator).collect(),
+        Some(separator) => text.split(separator).inspect(tick).collect(),
     }
 }
 

@@ -155,6 +155,7 @@ struct Text<'a> {
 pub fn headline(analyzer: &Analyzer, text: &str, query: &Query, options: &Options) -> String {
     let tokens = analyzer.analyze(text).map(|token| {
         let naming = query.operands().filter(|(_, operand)| {
+            interrupt::tick();
             token.lexeme.as_ref().is_some_and(|lexeme| operand.names(lexeme))
         });
         Token {
@@ -356,6 +357,8 @@ impl Text<'_> {
                 out.push_str(delimiter);
             }
             for token in self.tokens[span].iter().filter(|token| !token.kind.is_compound()) {
+                crate::size::check_written(out.len());
+                interrupt::copying(start.len() + stop.len());
                 match token.kind {
                     Kind::Tag if !highlights_all => out.push(' '),
                     _ if token.is_hit() => out.extend([start, token.text, stop]),

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use common::tasks::interrupt;
+
 use crate::text_search::document::Document;
 use crate::text_search::query::{Connective, Item, Node, Operand, Query};
 
@@ -125,6 +127,7 @@ pub(super) fn holds(
 pub fn matches(document: &Document<'_>, query: &Query) -> bool {
     holds(query, |_, operand| {
         let lexemes = document.find(&operand.text, operand.is_prefix);
+        interrupt::ticks(lexemes.len());
         let positions = lexemes
             .iter()
             .flat_map(|lexeme| &lexeme.positions)
@@ -146,6 +149,7 @@ pub(super) fn holds_among(
         Some(
             found
                 .clone()
+                .inspect(|_| interrupt::tick())
                 .filter(|(operand, _)| *operand == at)
                 .map(|(_, word_number)| word_number.into())
                 .collect(),

@@ -129,6 +129,7 @@ impl Query {
     #[must_use]
     pub fn joined(mut self, connective: Connective, mut right: Self) -> Self {
         let has_both = !self.items.is_empty() && !right.items.is_empty();
+        interrupt::ticks(1 + right.items.len());
         self.items.append(&mut right.items);
         self.items.extend(has_both.then_some(Item::Binary(connective)));
         self
@@ -166,6 +167,7 @@ impl Query {
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, ValueError> {
         let count = input.count()?;
         let item = |_| {
+            interrupt::tick();
             Ok(match input.take()? {
                 [1, weights @ 0..16] => {
                     let is_prefix = input.take()? != [0];
@@ -236,6 +238,7 @@ impl fmt::Display for Operand {
 impl fmt::Display for Query {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let within = |(text, precedence): (String, u8), least: u8| {
+            interrupt::copying(text.len());
             if precedence < least { format!("( {text} )") } else { text }
         };
         let text = self.fold(|_, node| match node {

@@ -146,6 +146,7 @@ fn hits(document: &Document<'_>, query: &Query) -> Vec<Hit> {
             for position in
                 lexeme.positions.iter().filter(|position| operand.accepts(position.weight))
             {
+                interrupt::tick();
                 by_position
                     .entry((position.word_number, position.weight, &lexeme.text))
                     .or_insert((*position, Vec::new()))

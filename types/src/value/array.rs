@@ -7,6 +7,7 @@ use common::sqlstate::SqlState;
 use common::tasks::interrupt::Pace;
 
 use crate::error::ValueError;
+use crate::size;
 
 /// 54000.
 pub fn too_large() -> ValueError {
@@ -68,6 +69,8 @@ pub fn nest(parts: &[Option<&Array>]) -> Result<Array, ValueError> {
     let empty = Array::default();
     let mut filled = parts.iter().map(|part| part.unwrap_or(&empty));
     let Some(first) = filled.next() else { return Ok(empty) };
+    let content = filled.clone().flatten().chain(first).map(size::content_bytes).sum();
+    let _reserved = size::reserve_array(first.len().saturating_mul(parts.len()), content)?;
     let mut elements = first.to_vec();
     for part in filled {
         if part.dimensions() != first.dimensions() {
@@ -170,6 +173,7 @@ fn grow(
     if length > ELEMENTS_MAX as i64 {
         return Err(too_large());
     }
+    let _reserved = size::reserve_array(length as usize, 0)?;
     let mut elements = vec![Datum::Null; before.max(0) as usize];
     elements.extend_from_slice(array);
     elements.resize(length as usize, Datum::Null);
@@ -276,6 +280,8 @@ pub fn concatenate(a: &Array, b: &Array) -> Result<Array, ValueError> {
         );
         return Err(incompatible(&detail));
     }
+    let content = a.iter().chain(b).map(size::content_bytes).sum();
+    let _reserved = size::reserve_array(a.len() + b.len(), content)?;
     build(shape, [&**a, &**b].concat())
 }
 
@@ -326,6 +332,7 @@ pub fn fill(value: &Datum, lengths: &[i32], lowers: Option<&[i32]>) -> Result<Ar
         .map(|(at, length)| Dimension { length: *length, lower: lower(at) })
         .collect();
     let count = element_count(&shape).ok_or_else(too_large)?;
+    let _reserved = size::reserve_array(count, count.saturating_mul(size::content_bytes(value)))?;
     let mut pace = Pace::default();
     build(shape, std::iter::repeat_n(value, count).inspect(|_| pace.step()).cloned().collect())
 }

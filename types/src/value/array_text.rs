@@ -228,6 +228,7 @@ impl Contents<'_> {
         }
         let mut length = 0_i32;
         loop {
+            common::tasks::interrupt::tick();
             match self.peek_past_whitespace() {
                 Some('{') if is_nested => self.list(depth + 1)?,
                 Some('"') if !is_nested => self.quoted_element()?,

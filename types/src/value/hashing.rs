@@ -3,6 +3,7 @@
 
 use common::datum::Datum;
 use common::numeric::Numeric;
+use common::tasks::stack;
 use common::types::{Scalar, SqlType};
 
 use crate::datetime::calendar::MICROS_TO_2000;
@@ -222,7 +223,7 @@ fn of_form(bytes: &[u8], ty: SqlType, seed: Seed) -> u64 {
     match ty.scalar {
         Scalar::Record | Scalar::Row(_) => {
             let hash = |(ty, value): &(SqlType, Datum)| {
-                if value.is_null() { 0 } else { of_value(value, *ty, seed) }
+                if value.is_null() { 0 } else { stack::guarded(|| of_value(value, *ty, seed)) }
             };
             let columns = visible_columns(bytes, ty).unwrap_or_default();
             columns

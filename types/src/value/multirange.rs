@@ -227,7 +227,7 @@ pub fn intersection(
     let mut parts = Vec::new();
     for x in a {
         for y in b {
-            parts.push(range::intersection(&Some(x.clone()), &Some(y.clone()), kind)?);
+            parts.extend(range::intersection(&Some(x.clone()), &Some(y.clone()), kind)?.map(Some));
         }
     }
     make(parts, kind)

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use common::collations::{Collation, folded, in_effect};
 use common::datum::Datum;
-use common::tasks::interrupt;
+use common::tasks::{interrupt, stack};
 use common::types::{Scalar, SqlType};
 
 use crate::error::ValueError;
@@ -45,7 +45,7 @@ pub fn compare(
                 (record_text::collated_columns(a, ty)?, record_text::collated_columns(b, ty)?);
             first_difference(
                 a.iter().zip(&b).map(|((ty, a, own), (_, b, _))| {
-                    compare(a, b, *ty, in_effect(*own, *ty, collation))
+                    stack::guarded(|| compare(a, b, *ty, in_effect(*own, *ty, collation)))
                 }),
                 a.len().cmp(&b.len()),
             )

@@ -30,6 +30,8 @@ impl Bound {
     /// The order of ends, as positions between values: just before an inclusive lower and an
     /// exclusive upper one, just after the others.
     pub fn compare(&self, other: &Self) -> Ordering {
+        // Operations on multiranges compare each range of one with each of the other.
+        common::tasks::interrupt::tick();
         match (&self.value, &other.value) {
             (None, None) => other.is_lower.cmp(&self.is_lower),
             (None, Some(_)) => {

@@ -6,10 +6,12 @@ use common::composites::{RecordReader, RowDefinition, decode_record, encode_reco
 use common::datum::Datum;
 use common::row::Field;
 use common::sqlstate::SqlState;
+use common::tasks::{interrupt, stack};
 use common::types::SqlType;
 
 use crate::error::ValueError;
 use crate::format_settings::FormatSettings;
+use crate::size;
 use crate::text::whitespace::is_space;
 use crate::value::{binary, text_input, text_output};
 
@@ -23,7 +25,7 @@ fn each_column(bytes: &[u8], ty: SqlType, mut put: impl FnMut(usize, SqlType, &F
     for (at, ty) in types.into_iter().enumerate() {
         let Ok(Some(field)) = columns.next_field(ty) else { return };
         if !attributes.get(at).is_some_and(|attribute| attribute.dropped) {
-            put(shown, ty, &field);
+            stack::guarded(|| put(shown, ty, &field));
             shown += 1;
         }
     }
@@ -35,8 +37,10 @@ fn each_column(bytes: &[u8], ty: SqlType, mut put: impl FnMut(usize, SqlType, &F
 
 /// Appends the text of a row.
 pub(crate) fn write(bytes: &[u8], ty: SqlType, settings: &FormatSettings, out: &mut Vec<u8>) {
+    let begin = out.len();
     out.push(b'(');
     each_column(bytes, ty, |at, ty, field| {
+        size::check_written(out.len() - begin);
         if at > 0 {
             out.push(b',');
         }
@@ -46,15 +50,7 @@ pub(crate) fn write(bytes: &[u8], ty: SqlType, settings: &FormatSettings, out: &
         let start = out.len();
         text_output::write_field(field, ty, settings, out);
         if needs_quotes(&out[start..]) {
-            let text = out.split_off(start);
-            out.push(b'"');
-            for byte in text {
-                if matches!(byte, b'"' | b'\\') {
-                    out.push(byte);
-                }
-                out.push(byte);
-            }
-            out.push(b'"');
+            text_output::quote_tail(out, start, true);
         }
     });
     out.push(b')');
@@ -109,6 +105,7 @@ pub fn of_values(
 /// The columns of a row's form, by their positions in its type's definition. A row of a named type
 /// may have dropped ones, and lack added ones: [`visible_columns`] gives those that SQL sees.
 pub fn columns(bytes: &[u8]) -> Result<Vec<(SqlType, Datum)>, ValueError> {
+    interrupt::copying(bytes.len());
     decode_record(bytes)
         .map_err(|error| ValueError::new(SqlState::INTERNAL_ERROR, error.to_string()))
 }
@@ -184,7 +181,7 @@ pub(crate) fn parse(
         let (column, tail) =
             column(rest).ok_or_else(|| malformed(text, "Unexpected end of input."))?;
         rest = tail;
-        values.push(text_input::parse(&column, attribute.ty, settings)?);
+        values.push(stack::guarded(|| text_input::parse(&column, attribute.ty, settings))?);
     }
     rest = rest.strip_prefix(')').ok_or_else(|| malformed(text, "Too many columns."))?;
     if !rest.trim_start_matches(|c: char| c.is_ascii() && is_space(c as u8)).is_empty() {
@@ -272,7 +269,7 @@ pub(crate) fn read_binary(bytes: &[u8], definition: &RowDefinition) -> Result<Da
         };
         let (value, tail) = rest.split_at_checked(length).ok_or_else(short)?;
         rest = tail;
-        values.push(binary::parse(value, attribute.ty)?);
+        values.push(stack::guarded(|| binary::parse(value, attribute.ty))?);
     }
     if !rest.is_empty() {
         return Err(ValueError::new(

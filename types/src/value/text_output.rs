@@ -5,6 +5,7 @@ use common::array::Dimension;
 use common::datum::Datum;
 use common::numeric::Numeric;
 use common::row::{ArrayReader, Field, stored_element};
+use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
 
 use crate::datetime::interval_text;
@@ -13,6 +14,7 @@ use crate::format_settings::{ByteaOutput, FormatSettings};
 use crate::numeric::output::{
     format_float4, format_float8, put_integer, put_unscaled, write_numeric,
 };
+use crate::size;
 use crate::value::byte_forms;
 
 /// Appends the text of a value; NULL appends nothing.
@@ -232,8 +234,10 @@ fn write_dimension<'a>(
     out: &mut Vec<u8>,
 ) {
     let Some((outer, inner)) = dimensions.split_first() else { return };
+    let start = out.len();
     out.push(b'{');
     for at in 0..outer.length {
+        size::check_written(out.len() - start);
         if at > 0 {
             out.push(ty.delimiter());
         }
@@ -257,7 +261,7 @@ fn write_element(element: Element<'_>, ty: SqlType, settings: &FormatSettings, o
         Element::Field(field) => write_field(&field, ty, settings, out),
     }
     if needs_quotes(&out[start..], ty.delimiter()) {
-        quote_tail(out, start);
+        quote_tail(out, start, false);
     }
 }
 
@@ -270,15 +274,23 @@ fn needs_quotes(text: &[u8], delimiter: u8) -> bool {
     text.is_empty() || text.eq_ignore_ascii_case(b"null") || text.iter().any(special)
 }
 
-/// Puts quotes around what comes from `start` on.
-fn quote_tail(out: &mut Vec<u8>, start: usize) {
+const QUOTED_BYTES_PER_CHECK: usize = 1 << 16;
+
+/// Puts quotes around what comes from `start` on. Each level of nested rows and arrays doubles the
+/// quotes inside it, so a small value can have a text that is too long.
+pub(super) fn quote_tail(out: &mut Vec<u8>, start: usize, escapes_by_doubling: bool) {
+    let escapes = memchr::memchr2_iter(b'"', b'\\', &out[start..]).count();
+    let _reserved = size::granted(size::reserve(out.len() - start + escapes));
     let text = out.split_off(start);
     out.push(b'"');
-    for byte in text {
-        if matches!(byte, b'"' | b'\\') {
-            out.push(b'\\');
+    for piece in text.chunks(QUOTED_BYTES_PER_CHECK) {
+        interrupt::ticks(piece.len());
+        for &byte in piece {
+            if matches!(byte, b'"' | b'\\') {
+                out.push(if escapes_by_doubling { byte } else { b'\\' });
+            }
+            out.push(byte);
         }
-        out.push(byte);
     }
     out.push(b'"');
 }

@@ -2,11 +2,13 @@
 
 use common::array::Dimension;
 use common::datum::Datum;
+use common::tasks::stack;
 use common::types::{Scalar, SqlType};
 
 use crate::format_settings::{DateFormat, FormatSettings};
 use crate::hstore::Hstore;
 use crate::json::write_string;
+use crate::size;
 use crate::value::{record_text, text_output};
 
 /// `to_json`: any value as a `json`. [`crate::json::to_jsonb`] of it is `to_jsonb` of the value.
@@ -52,12 +54,13 @@ fn write_row(
         }
         write_string(&name, out);
         out.push(':');
-        write_datum(&value, ty, settings, out);
+        stack::guarded(|| write_datum(&value, ty, settings, out));
     }
     out.push('}');
 }
 
 fn write_datum(value: &Datum, ty: SqlType, settings: &FormatSettings, out: &mut String) {
+    size::check_written(out.len());
     match value {
         Datum::Null => out.push_str("null"),
         Datum::Bool(value) => out.push_str(if *value { "true" } else { "false" }),

@@ -72,7 +72,8 @@ fn fit_text(mut text: String, ty: SqlType, explicit: bool) -> Result<String, Val
         }
         text.truncate(end);
     } else if ty.scalar == Scalar::Bpchar {
-        text.extend(std::iter::repeat_n(' ', length - count));
+        let _reserved = crate::size::reserve(length)?;
+        crate::text::strings::append_repeated(&mut text, " ", length - count);
     }
     Ok(text)
 }

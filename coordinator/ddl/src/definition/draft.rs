@@ -24,12 +24,9 @@ use crate::definition::storage_parameters::written_parameters;
 use crate::expression::defaults::column_default;
 use crate::expression::stored_expression::unqualified;
 use crate::lookup::collation_names::column_collation;
-use crate::lookup::columns::{attnum, folded_names};
+use crate::lookup::columns::{attnum, check_column_count, folded_names};
 use crate::lookup::context::DdlContext;
 use crate::sequence::OwnedSequence;
-
-/// PostgreSQL's limit.
-const COLUMNS_MAX: usize = 1_600;
 
 /// A key or uniqueness constraint as written.
 #[derive(Clone, Debug, Default)]
@@ -149,12 +146,7 @@ impl TableDraft {
             .with_kind(ErrorKind::DuplicateColumn));
         }
         refuse_system_name(&name)?;
-        if self.columns.len() >= COLUMNS_MAX {
-            return Err(Report::new(
-                SqlState::TOO_MANY_COLUMNS,
-                format!("tables can have at most {COLUMNS_MAX} columns"),
-            ));
-        }
+        check_column_count(self.columns.iter().filter(|column| !column.hidden).count() + 1)?;
         let written = tree.ty.as_ref().ok_or_else(|| Report::internal("a column has no type"))?;
         let serial = serial_type(written);
         let named = match serial {

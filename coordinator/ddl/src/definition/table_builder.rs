@@ -33,7 +33,7 @@ use crate::definition::split_points::{hash_lowers, partition_columns, range_lowe
 use crate::definition::storage_parameters::index_placement;
 use crate::expression::defaults::check_generated;
 use crate::expression::stored_expression;
-use crate::lookup::columns::{attnum, column_index};
+use crate::lookup::columns::{attnum, check_column_count, column_index};
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::is_name_taken;
 use crate::sequence::{self, OwnedSequence};
@@ -94,6 +94,7 @@ impl<'a> TableBuilder<'a> {
         mut draft: TableDraft,
         options: Vec<(String, String)>,
     ) -> Result<NewTable, Report> {
+        check_column_count(draft.columns.iter().filter(|column| !column.hidden).count())?;
         self.refuse_second_primary_key(&draft)?;
         let oid = self.ids.oid()?;
         let storage = self.ids.relation()?;

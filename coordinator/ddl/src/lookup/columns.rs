@@ -20,6 +20,16 @@ fn missing_column(table: &Table, name: &str) -> Report {
     )
 }
 
+/// Refuses a relation or a row type that would get so many columns, dropped ones included.
+pub(crate) fn check_column_count(count: usize) -> Result<(), Report> {
+    const COLUMNS_MAX: usize = 1_600;
+    if count <= COLUMNS_MAX {
+        return Ok(());
+    }
+    let message = format!("tables can have at most {COLUMNS_MAX} columns");
+    Err(Report::new(SqlState::TOO_MANY_COLUMNS, message))
+}
+
 pub(crate) fn attnum(position: usize) -> Result<i16, Report> {
     i16::try_from(position + 1)
         .map_err(|_| Report::new(SqlState::TOO_MANY_COLUMNS, "too many columns"))

@@ -21,12 +21,10 @@ use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::table_locks::locked;
 use crate::definition::draft;
 use crate::lookup::collation_names::column_collation;
+use crate::lookup::columns::check_column_count;
 use crate::lookup::context::DdlContext;
 use crate::table::alter_table;
 use crate::user_type::type_statements::display_name;
-
-/// The most columns of a type, as of a table.
-const ATTRIBUTES_MAX: usize = 1_600;
 
 /// CREATE TYPE … AS (…).
 pub(super) async fn create(
@@ -226,12 +224,7 @@ fn add(
             ),
         });
     }
-    if attributes.len() >= ATTRIBUTES_MAX {
-        return Err(Report::new(
-            SqlState::TOO_MANY_COLUMNS,
-            format!("tables can have at most {ATTRIBUTES_MAX} columns"),
-        ));
-    }
+    check_column_count(attributes.len() + 1)?;
     attributes.push(added);
     Ok(())
 }

@@ -25,7 +25,7 @@ use crate::definition::storage_parameters::table_parameters;
 use crate::dependency::relation_dependents::views_reading;
 use crate::expression::defaults::stored_default;
 use crate::expression::stored_query::{compiled, stored_query};
-use crate::lookup::columns::attnum;
+use crate::lookup::columns::{attnum, check_column_count};
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::{missing_relation, unsupported_action};
 use crate::rule;
@@ -88,6 +88,12 @@ pub(crate) async fn create(
             triggers,
             defaults,
         };
+        let info = schema::schema_view::view_info(&view, &schema.name);
+        compiler::check_view_limits(
+            &info,
+            session.view().as_ref(),
+            &session.expression_settings(),
+        )?;
         let updatable = updatable_columns(session, &view, &schema.name)?;
         let view = View { updatable, ..view };
         if propose(session, context.state.version(), &[Change::PutView(view)]).await?.is_some() {
@@ -214,6 +220,7 @@ fn columns(
             "CREATE VIEW specifies more column names than columns",
         ));
     }
+    check_column_count(query.columns.len())?;
     let mut columns: Vec<(String, SqlType)> = Vec::with_capacity(query.columns.len());
     for (at, column) in query.columns.iter().enumerate() {
         let name = create.columns.get(at).map_or_else(|| column.name.clone(), |c| c.name.clone());

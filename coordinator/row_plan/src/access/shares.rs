@@ -4,6 +4,7 @@ use std::cell::RefCell;
 
 use common::types::Scalar;
 use datafusion::logical_expr::{Expr, Operator};
+use functions::evaluation::chains::conjunction;
 use logical::relation::TableItem;
 
 use crate::access::estimate::{Estimator, points};
@@ -53,7 +54,7 @@ impl<'a> Shares<'a> {
             let conditions = terms.iter().map(|term| self.conditions[term.condition].clone());
             self.estimator.sampled_share(
                 self.item,
-                &conditions.reduce(Expr::and)?,
+                &conjunction(conditions)?,
                 guess(terms),
                 self.symbols,
             )

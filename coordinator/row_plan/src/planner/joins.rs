@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use datafusion::error::Result;
-use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use functions::effects::{fails_readily, has_part, needs_guard};
+use functions::evaluation::chains::conjunction;
 use logical::relation::{Block, Item, Relation, TableItem};
 use logical::slots::not_covered;
 

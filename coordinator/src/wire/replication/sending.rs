@@ -209,7 +209,7 @@ impl Link<'_> {
             return Err(ConnectionError::Fatal(shut_down()).into());
         }
         if self.cancelled.is_raised() {
-            return Err(Report::from(Interrupted).into());
+            return Err(Report::from(Interrupted::Cancelled).into());
         }
         let silence = self.heard.elapsed();
         if self.patience.is_some_and(|patience| silence >= patience) {

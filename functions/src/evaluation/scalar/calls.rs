@@ -85,7 +85,11 @@ impl Function {
             (Body::Scalar(body), _) => body(&call, args),
             (Body::Row(body), [only]) => function.row(*body, std::slice::from_ref(*only), &call),
             (Body::Row(body), _) => {
-                let values: Vec<Datum> = args.iter().copied().cloned().collect();
+                let copy = |value: &&Datum| {
+                    interrupt::ticks(ticks_of(value));
+                    Datum::clone(value)
+                };
+                let values: Vec<Datum> = args.iter().map(copy).collect();
                 function.row(*body, &values, &call)
             }
         };

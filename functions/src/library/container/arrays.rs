@@ -255,8 +255,11 @@ fn replace(args: &Args<'_>) -> Result<Datum, ValueError> {
         return Ok(Datum::Null);
     }
     let ty = comparable(args, 0)?;
-    let replaced = |element: &Datum| {
+    let (bytes, mut added) = (types::size::content_bytes(args.value(2)), 0);
+    let replaced = |element: &Datum| -> Result<Datum, ValueError> {
         Ok(if same(element, args.value(1), ty, args.call.collation)? {
+            let _reserved = types::size::reserve_more(added, bytes)?;
+            added += bytes;
             args.value(2).clone()
         } else {
             element.clone()

@@ -6,6 +6,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use types::error::ValueError;
 use types::json;
+use types::size;
 
 use crate::definition::{Args, Definition, fail, row, text};
 use crate::family::Family;
@@ -62,7 +63,10 @@ fn row_to_json(args: &Args<'_>) -> Result<Datum, ValueError> {
 
 /// An argument as a `json`.
 pub(super) fn document(args: &Args<'_>, index: usize) -> String {
-    types::value::to_json::from_datum(args.value(index), args.ty(index), &args.settings().format)
+    let format = &args.settings().format;
+    let document = types::value::to_json::from_datum(args.value(index), args.ty(index), format);
+    common::tasks::interrupt::copying(document.len());
+    document
 }
 
 /// A text in JSON as a value of the result's type.
@@ -76,7 +80,7 @@ pub(super) fn finish(args: &Args<'_>, document: String) -> Result<Datum, ValueEr
 
 fn build_array(args: &Args<'_>) -> Result<Datum, ValueError> {
     let elements: Vec<String> = (0..args.len()).map(|at| document(args, at)).collect();
-    finish(args, format!("[{}]", elements.join(", ")))
+    finish(args, format!("[{}]", size::join(&elements, ", ")?))
 }
 
 fn build_object(args: &Args<'_>) -> Result<Datum, ValueError> {
@@ -95,7 +99,7 @@ fn build_object(args: &Args<'_>) -> Result<Datum, ValueError> {
     for at in (0..args.len()).step_by(2) {
         members.push(format!("{} : {}", key(args, at)?, document(args, at + 1)));
     }
-    finish(args, format!("{{{}}}", members.join(", ")))
+    finish(args, format!("{{{}}}", size::join(&members, ", ")?))
 }
 
 /// An argument as the key of an object.
@@ -170,5 +174,5 @@ fn object<'a>(
             if let Datum::Text(value) = value { json::quote(value) } else { "null".to_owned() };
         written.push(format!("{} : {value}", json::quote(key)));
     }
-    finish(args, format!("{{{}}}", written.join(", ")))
+    finish(args, format!("{{{}}}", size::join(&written, ", ")?))
 }

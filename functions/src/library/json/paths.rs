@@ -31,7 +31,9 @@ pub(crate) fn definitions() -> Vec<Definition> {
         ("set_of_jsonb_path_query", "jsonb[]", |a| {
             Ok(Datum::Array(found(a)?.into_iter().map(Datum::Text).collect()))
         }),
-        ("jsonb_path_query_array", "jsonb", |a| text(format!("[{}]", found(a)?.join(", ")))),
+        ("jsonb_path_query_array", "jsonb", |a| {
+            text(format!("[{}]", types::size::join(&found(a)?, ", ")?))
+        }),
         ("jsonb_path_query_first", "jsonb", |a| {
             Ok(found(a)?.into_iter().next().map_or(Datum::Null, Datum::Text))
         }),

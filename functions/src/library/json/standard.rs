@@ -238,7 +238,7 @@ fn add_rows(
             add_rows(args, paths, (nested, item), current, rows)?;
         }
         if rows.len() == before {
-            rows.push(Datum::Text(format!("[{}]", current.join(", "))));
+            rows.push(Datum::Text(format!("[{}]", types::size::join(current, ", ")?)));
         }
     }
     "null".clone_into(&mut current[at]);

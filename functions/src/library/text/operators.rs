@@ -92,7 +92,12 @@ fn native_like(text: Expr, pattern: Expr, negated: bool) -> Expr {
 fn concat_columns(args: &ScalarFunctionArgs) -> Result<ColumnarValue> {
     on_arrays(args, |arrays| {
         let [left, right] = arrays else { return Err(internal("|| has two operands")) };
-        Ok(Arc::new(concat_elements_utf8(texts(left)?, texts(right)?)?))
+        let (left, right) = (texts(left)?, texts(right)?);
+        let bytes = |offsets: &[i32]| offsets[offsets.len() - 1].abs_diff(offsets[0]) as usize;
+        let reserved =
+            types::size::reserve(bytes(left.value_offsets()) + bytes(right.value_offsets()));
+        let _reserved = reserved.map_err(|cause| raise(cause.into()))?;
+        Ok(Arc::new(concat_elements_utf8(left, right)?))
     })
 }
 

@@ -236,6 +236,9 @@ fn regexp_matches(args: &Args<'_>) -> Value {
 
 /// The parts that a match caught.
 fn parts_of(text: &str, found: &Match) -> Datum {
-    let part = |part: Option<&str>| part.map_or(Datum::Null, |part| Datum::Text(part.to_owned()));
+    let part = |part: Option<&str>| {
+        common::tasks::interrupt::ticks(1 + part.map_or(0, str::len));
+        part.map_or(Datum::Null, |part| Datum::Text(part.to_owned()))
+    };
     Datum::Array(regexps::matched(text, found).into_iter().map(part).collect())
 }

@@ -9,6 +9,7 @@ use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
 use types::error::ValueError;
 use types::format::printf::{self, FormatArguments};
+use types::size;
 use types::text::{ascii_fold, bytes, encodings, quoting, strings};
 use types::value::text_output::to_text;
 use unicode_normalization::UnicodeNormalization;
@@ -48,7 +49,7 @@ fn concatenation() -> Vec<Definition> {
         build("textanycat(text,anynonarray) text", joined),
         build("anytextcat(anynonarray,text) text", joined),
         row("concat(variadic any) text", |a| {
-            Ok(Datum::Text((0..a.len()).filter_map(|i| shown(a, i)).collect()))
+            text(size::join(&(0..a.len()).filter_map(|i| shown(a, i)).collect::<Vec<_>>(), "")?)
         })
         .nullable()
         .stable(),
@@ -265,7 +266,7 @@ fn concat_ws(args: &Args<'_>) -> Value {
         return Ok(Datum::Null);
     }
     let parts: Vec<String> = (1..args.len()).filter_map(|i| shown(args, i)).collect();
-    text(parts.join(args.text(0)?))
+    text(size::join(&parts, args.text(0)?)?)
 }
 
 impl FormatArguments for &Args<'_> {
@@ -329,7 +330,9 @@ fn string_to_array(args: &Args<'_>) -> Value {
     let null = if args.is_null(2) { None } else { Some(args.text(2)?) };
     let field =
         |field: &str| if null == Some(field) { Datum::Null } else { Datum::Text(field.to_owned()) };
-    Ok(Datum::Array(strings::fields(args.text(0)?, separator).into_iter().map(field).collect()))
+    let fields = strings::fields(args.text(0)?, separator);
+    let _reserved = size::reserve_array(fields.len(), args.text(0)?.len())?;
+    Ok(Datum::Array(fields.into_iter().map(field).collect()))
 }
 
 fn array_to_string(args: &Args<'_>) -> Value {
@@ -342,6 +345,8 @@ fn array_to_string(args: &Args<'_>) -> Value {
         Datum::Null => null.clone(),
         other => Some(to_text(other, element, &args.settings().format)),
     };
-    let parts: Vec<String> = args.array(0)?.iter().filter_map(shown).collect();
-    text(parts.join(args.text(1)?))
+    let nulls = args.array(0)?.iter().filter(|element| element.is_null()).count();
+    let _reserved = size::reserve(nulls.saturating_mul(null.as_ref().map_or(0, String::len)))?;
+    let parts = args.array(0)?.iter().filter_map(shown).inspect(|it| interrupt::ticks(it.len()));
+    text(size::join(&parts.collect::<Vec<_>>(), args.text(1)?)?)
 }

@@ -122,7 +122,7 @@ impl PlanStream {
                 self.state = State::InPlace(Task::new(self.shared_signal(), batches));
                 Poll::Ready(Ok(next))
             }
-            State::Ended => Poll::Ready(Err(Interrupted.into())),
+            State::Ended => Poll::Ready(Err(Interrupted::Cancelled.into())),
         }
     }
 
@@ -156,7 +156,7 @@ impl Drop for PlanStream {
 
 fn task_failure(error: JoinError) -> Report {
     if error.is_cancelled() {
-        Interrupted.into()
+        Interrupted::Cancelled.into()
     } else {
         Report::internal(format!("a plan failed: {error}"))
     }
@@ -178,7 +178,7 @@ impl JoinSetTracer for InheritSignal {
             }
             let ended = PlanTask::new(Task::new(signal, future), false).await;
             // Such a task has no way to return an error: whoever joins it continues the unwinding.
-            ended.unwrap_or_else(|_| interrupt::unwind())
+            ended.unwrap_or_else(|cause| interrupt::end(cause))
         })
     }
 
@@ -249,6 +249,9 @@ mod tests {
                 state.free();
             }
         };
-        assert_eq!(interrupt::run(Arc::new(AtomicBool::new(true)), merge), Err(Interrupted));
+        assert_eq!(
+            interrupt::run(Arc::new(AtomicBool::new(true)), merge),
+            Err(Interrupted::Cancelled)
+        );
     }
 }

@@ -55,7 +55,7 @@ impl<F: Future + Unpin> Future for PlanTask<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { task: slot, relay } = self.get_mut();
-        let Some(task) = slot.as_mut() else { return Poll::Ready(Err(Interrupted)) };
+        let Some(task) = slot.as_mut() else { return Poll::Ready(Err(Interrupted::Cancelled)) };
         let polled = match relay.as_ref() {
             Some(relay) => block_here(|| relay.poll(task, context)),
             None => {

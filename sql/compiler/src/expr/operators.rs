@@ -7,6 +7,7 @@ use datafusion::logical_expr::expr::InList;
 use datafusion::logical_expr::{Expr, lit};
 use functions::context::CastContext;
 use functions::error::FunctionError;
+use functions::evaluation::chains::conjunction;
 use functions::resolve;
 use functions::routines::{Callee, RoutineType};
 use functions::typed_expr::TypedExpr;
@@ -124,10 +125,9 @@ impl Compiler<'_> {
         let expr = match op {
             _ if left.len() == 1 => compare(op, 0)?.expr,
             "=" | "<>" => {
-                let mut all = compare("=", 0)?.expr;
-                for at in 1..left.len() {
-                    all = all.and(compare("=", at)?.expr);
-                }
+                let each = (0..left.len()).map(|at| Ok(compare("=", at)?.expr));
+                let all =
+                    conjunction(each.collect::<Result<Vec<_>>>()?).unwrap_or_else(|| lit(true));
                 if op == "=" { all } else { Expr::Not(Box::new(all)) }
             }
             _ if let Some(order) = self.volatile_order(left, operator, right) => order,

@@ -145,6 +145,21 @@ impl Key {
     }
 }
 
+fn check_set_count(count: usize) -> Result<()> {
+    if count <= SETS_MAX {
+        return Ok(());
+    }
+    let message = format!("too many grouping sets present (maximum {SETS_MAX})");
+    Err(CompileError::new(SqlState::STATEMENT_TOO_COMPLEX, message))
+}
+
+/// The keys of some lists as one set, in the order in which they first occur.
+fn each_once<'l>(lists: impl IntoIterator<Item = &'l Vec<usize>>) -> Vec<usize> {
+    let mut seen = std::collections::HashSet::new();
+    let keys = lists.into_iter().flatten().inspect(|_| common::tasks::interrupt::tick());
+    keys.copied().filter(|key| seen.insert(*key)).collect()
+}
+
 impl Compiler<'_> {
     /// Compiles GROUP BY; `None` when there is none.
     pub(crate) fn grouping(
@@ -163,15 +178,10 @@ impl Compiler<'_> {
         let mut has_sets = false;
         for item in items {
             let choices = self.group_item(item, outputs, env, &mut grouping, &mut has_sets)?;
-            if sets.len() * choices.len() > SETS_MAX {
-                return Err(CompileError::new(
-                    SqlState::STATEMENT_TOO_COMPLEX,
-                    format!("too many grouping sets present (maximum {SETS_MAX})"),
-                ));
-            }
+            check_set_count(sets.len() * choices.len())?;
             sets = sets
                 .iter()
-                .flat_map(|set| choices.iter().map(move |choice| merged(set, choice)))
+                .flat_map(|set| choices.iter().map(move |choice| each_once([set, choice])))
                 .collect();
         }
         if has_sets {
@@ -202,13 +212,15 @@ impl Compiler<'_> {
                 let mut all = Vec::with_capacity(sets.len());
                 for set in sets {
                     all.extend(self.group_item(set, outputs, env, grouping, has_sets)?);
+                    check_set_count(all.len())?;
                 }
                 all
             }
             GroupItem::Rollup(parts) => {
                 *has_sets = true;
+                check_set_count(parts.len() + 1)?;
                 let parts = self.group_lists(parts, outputs, env, grouping)?;
-                (0..=parts.len()).rev().map(|n| parts[..n].concat()).collect()
+                (0..=parts.len()).rev().map(|n| each_once(&parts[..n])).collect()
             }
             GroupItem::Cube(parts) => {
                 *has_sets = true;
@@ -221,12 +233,8 @@ impl Compiler<'_> {
                     ));
                 }
                 let chosen = |bits: usize| {
-                    parts
-                        .iter()
-                        .enumerate()
-                        .filter(move |(at, _)| bits & (1 << at) != 0)
-                        .flat_map(|(_, p)| p.clone())
-                        .collect()
+                    let taken = parts.iter().enumerate().filter(|(at, _)| bits & (1 << at) != 0);
+                    each_once(taken.map(|(_, part)| part))
                 };
                 (0..1usize << width).rev().map(chosen).collect()
             }
@@ -475,14 +483,4 @@ impl Compiler<'_> {
         );
         Err(self.at_ungrouped_column(column, CompileError::new(SqlState::GROUPING_ERROR, message)))
     }
-}
-
-fn merged(set: &[usize], choice: &[usize]) -> Vec<usize> {
-    let mut both = set.to_vec();
-    for at in choice {
-        if !both.contains(at) {
-            both.push(*at);
-        }
-    }
-    both
 }

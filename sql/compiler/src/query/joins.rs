@@ -6,6 +6,7 @@ use common::types::Scalar;
 use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, lit};
 use functions::context::CastContext;
+use functions::evaluation::chains::conjunction;
 use functions::resolve;
 use tree::keywords::JoinKind;
 use tree::{Expr as Tree, FromItem, Item, Join, JoinCondition, Merged, SourceKind};
@@ -130,7 +131,7 @@ impl Compiler<'_> {
     ) -> Result<Source> {
         let env = Environment::new(&scope, None, None, "JOIN conditions");
         let equal = self.all(merged.iter().map(|column| &column.condition), &env)?;
-        let on = equal.into_iter().map(|it| it.expr).reduce(Expr::and).unwrap_or_else(|| lit(true));
+        let on = conjunction(equal.into_iter().map(|it| it.expr)).unwrap_or_else(|| lit(true));
         let (mut plan, mut columns) = (self.join_plan(left, right, kind, on)?, Vec::new());
         for Merged { value: tree, .. } in merged {
             let mut value = resolve::cast(

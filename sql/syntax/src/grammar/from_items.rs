@@ -78,7 +78,7 @@ impl Parser<'_> {
         let (kind, alias) = if self.is("(") {
             let kind = match is_lateral {
                 true => SourceKind::Subquery(Box::new(self.subquery()?)),
-                false => self.nested(Level::Expression, |it| it.enclosed(Self::query_or_join))?,
+                false => self.nested(Level::Operator, |it| it.enclosed(Self::query_or_join))?,
             };
             (kind, self.alias()?)
         } else if is_lateral

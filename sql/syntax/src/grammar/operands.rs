@@ -106,6 +106,7 @@ impl Parser<'_> {
         let start = self.advance();
         let mut first = self.query_or_expression()?;
         if self.take(",") {
+            self.deepen(Level::Expression)?;
             let entries = [first].into_iter().chain(self.list(Self::expression)?).collect();
             self.expect(")")?;
             return self.with_overlaps(self.node(start, Kind::Row { entries, has_keyword: false }));
@@ -128,7 +129,7 @@ impl Parser<'_> {
         let query = if self.begins_query(0) {
             self.nested(Level::Expression, Self::query)?
         } else {
-            let expr = self.expression()?;
+            let expr = self.grouped_expression()?;
             match expr.kind {
                 Kind::Subquery(query) if self.continues_query() => self.query_from(*query)?,
                 _ => return Ok(expr),

@@ -74,6 +74,11 @@ impl Parser<'_> {
         self.operand_of(Precedence::Lowest, context)
     }
 
+    /// An expression in parentheses that only group it.
+    pub(crate) fn grouped_expression(&mut self) -> Parsed<Expr> {
+        self.operand_at(Level::Parentheses, Precedence::Lowest, Context::Anywhere)
+    }
+
     /// A node that begins with its focus, and ends at the last token taken.
     pub(crate) fn node(&self, start: Span, kind: Kind) -> Expr {
         Expr { kind, span: self.since(start), focus: start, parentheses: Span::NONE }
@@ -81,7 +86,11 @@ impl Parser<'_> {
 
     /// An expression whose operators bind more closely than `outer`.
     fn operand_of(&mut self, outer: Precedence, context: Context) -> Parsed<Expr> {
-        self.nested(Level::Expression, |parser| {
+        self.operand_at(Level::Expression, outer, context)
+    }
+
+    fn operand_at(&mut self, level: Level, outer: Precedence, context: Context) -> Parsed<Expr> {
+        self.nested(level, |parser| {
             let start = parser.span();
             let mut left = parser.prefixed(context)?;
             while let Some(precedence) = parser.infix_ahead(context).filter(|next| *next > outer) {
@@ -302,7 +311,7 @@ impl Parser<'_> {
     /// What follows IN.
     fn membership(&mut self, value: Box<Expr>, negated: bool) -> Parsed<Kind> {
         self.enclosed(|parser| {
-            let first = parser.query_or_expression()?;
+            let first = parser.nested(Level::Expression, Self::query_or_expression)?;
             let mut list = match first.kind {
                 Kind::Subquery(query) if !parser.is(",") => {
                     return Ok(Kind::InQuery { value, query, negated });
@@ -322,7 +331,8 @@ impl Parser<'_> {
     fn quantified(&mut self, left: Box<Expr>, operator: OperatorName) -> Parsed<Kind> {
         let all = self.is("all");
         self.advance();
-        let right = Box::new(self.enclosed(Self::query_or_expression)?);
+        let right = self.nested(Level::Expression, |it| it.enclosed(Self::query_or_expression))?;
+        let right = Box::new(right);
         Ok(Kind::Quantified { left, operator, right, all })
     }
 }

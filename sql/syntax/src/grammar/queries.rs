@@ -36,16 +36,16 @@ impl Parser<'_> {
 
     /// A query that changes no rows, other than in its WITH clause.
     pub(crate) fn query(&mut self) -> Parsed<Query> {
-        self.query_with(false)
+        self.query_with(Level::Query, false)
     }
 
     /// A query, or a DML statement.
     pub(crate) fn query_or_dml(&mut self) -> Parsed<Query> {
-        self.query_with(true)
+        self.query_with(Level::Query, true)
     }
 
-    fn query_with(&mut self, allows_dml: bool) -> Parsed<Query> {
-        self.nested(Level::Query, |parser| {
+    fn query_with(&mut self, level: Level, allows_dml: bool) -> Parsed<Query> {
+        self.nested(level, |parser| {
             let start = parser.span();
             let with = parser.after("with", Self::with_clause)?;
             let mut query = match allows_dml.then(|| parser.dml()).transpose()?.flatten() {
@@ -132,7 +132,8 @@ impl Parser<'_> {
             let source = Source { span: self.since(start), ..kind.into() };
             Select::of([Expr::star(None)]).reading(source).into()
         } else {
-            self.subquery()?
+            // A dump has one more pair of parentheses wherever the operator changes.
+            self.enclosed(|parser| parser.query_with(Level::Operator, false))?
         };
         Ok(Query { span: self.since(start), ..query })
     }

@@ -16,6 +16,7 @@ use crate::query::{Column, Item, Query, RelationRef, Source, SourceKind};
 
 /// An expression over these rows.
 pub fn encode(mut root: Expr, rows: &[Arc<Item>]) -> Result<Stored, Report> {
+    crate::height::check_printed(&root)?;
     let mut encoder = Encoder { rows, ..Encoder::default() };
     encoder.expr(&mut root);
     let Encoder { objects, named, classes, columns, types, collations, fields, error, .. } =

@@ -18,7 +18,7 @@ use crate::change::proposal::redefine;
 use crate::definition::draft::TableDraft;
 use crate::definition::table_builder::TableBuilder;
 use crate::expression::defaults::check_generated;
-use crate::lookup::columns::{attnum, column_index};
+use crate::lookup::columns::{attnum, check_column_count, column_index};
 use crate::lookup::context::DdlContext;
 use crate::table::alter_constraints::NewConstraints;
 use crate::table::alteration::{Alteration, children, invalid, notice};
@@ -150,6 +150,7 @@ async fn append(
     mut column: Column,
     filling: &Filling,
 ) -> Result<(), Report> {
+    check_column_count(table.columns.iter().filter(|column| !column.hidden).count() + 1)?;
     column.attnum = attnum(table.columns.len())?;
     if !matches!(filling, Filling::Constant(Datum::Null, _)) {
         DdlContext::of(session).refuse_used_rows(table)?;

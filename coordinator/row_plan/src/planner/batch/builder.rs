@@ -7,11 +7,11 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::expr::Placeholder;
-use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
     BinaryExpr, EmptyRelation, Expr, Filter, LogicalPlan, Operator, Projection,
 };
 use functions::effects::{has_part, needs_guard};
+use functions::evaluation::chains::conjunction;
 use functions::typed_expr::PLAN_NAME_SEPARATOR;
 use logical::relation::TableItem;
 use logical::slots::{Slot, SlotName, SlotSet, column, slot_of, slots_in};

@@ -7,9 +7,10 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::{Column, TableReference};
 use datafusion::datasource::provider_as_source;
 use datafusion::error::Result;
-use datafusion::logical_expr::utils::{conjunction, split_binary, split_conjunction};
+use datafusion::logical_expr::utils::{split_binary, split_conjunction};
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator, TableScanBuilder, TableSource};
 use functions::evaluation::barrier::Barrier;
+use functions::evaluation::chains::{conjunction, disjunction};
 use logical::relation::{Block, Item, TableItem};
 use logical::slots::{Slot, SlotSet};
 use query::access::table::PartitaTable;
@@ -120,7 +121,7 @@ impl Builder<'_, '_> {
         let own =
             |branch| conjunction(split_conjunction(branch).into_iter().filter(is_own).cloned());
         let branches = Some(split_binary(condition, Operator::Or)).filter(|all| all.len() > 1)?;
-        branches.into_iter().map(own).collect::<Option<Vec<_>>>()?.into_iter().reduce(Expr::or)
+        disjunction(branches.into_iter().map(own).collect::<Option<Vec<_>>>()?)
     }
 }
 
