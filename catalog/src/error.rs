@@ -33,6 +33,8 @@ pub enum CatalogError {
     NoWorkers,
     #[error("the catalog did not reach version {0} in time")]
     TooSlow(CatalogVersion),
+    #[error("the catalog no longer knows whether it has made this change")]
+    ForgottenProposal,
     #[error("catalog message cannot be read: {0}")]
     Malformed(#[from] rmp_serde::decode::Error),
     #[error("catalog entry \"{path}\" cannot be read: {message}")]
@@ -151,7 +153,7 @@ impl SqlError for CatalogError {
             Self::NoWorkers | Self::OldWorker(_) | Self::NotNew | Self::Restoring(_) => {
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
             }
-            Self::TooSlow(_) => SqlState::CONNECTION_FAILURE,
+            Self::TooSlow(_) | Self::ForgottenProposal => SqlState::CONNECTION_FAILURE,
             Self::Malformed(_) => SqlState::INTERNAL_ERROR,
             Self::Io { source, .. }
                 if matches!(

@@ -281,6 +281,9 @@ impl CatalogService {
         changes: &[u8],
     ) -> Answer<CatalogVersion> {
         let changes = changes::deserialize(changes)?;
+        if self.may_have_forgotten(proposal, base) {
+            return Err(CatalogError::ForgottenProposal.into());
+        }
         let moves_replicas =
             changes.iter().any(|change| matches!(change, Change::PutClusterSettings(_)));
         let version = self.change_once(proposal, |current| {
@@ -294,6 +297,15 @@ impl CatalogService {
             Ok(changes)
         })?;
         Ok(if moves_replicas { self.place_replicas().unwrap_or(version) } else { version })
+    }
+
+    /// Whether a proposal is so old that it may have taken effect although it is not remembered.
+    /// To refuse it as stale would tell its sender that it has not.
+    fn may_have_forgotten(&self, proposal: u64, base: CatalogVersion) -> bool {
+        let kept = self.proposals.lock();
+        proposal != 0
+            && kept.len() as u64 >= PROPOSALS_KEPT
+            && kept.iter().all(|(known, version)| *known != proposal && base < *version)
     }
 
     fn heard_of_coordinator(&self, name: String, address: String) -> Result<(), CatalogError> {

@@ -33,6 +33,8 @@ pub trait Simulation {
     fn is_paused(&self, node: SimulatedNode, task: &Waker) -> bool;
     /// How many seconds a node's clock counts in a true one.
     fn clock_rate(&self, node: SimulatedNode) -> f64;
+    /// The value of the limit of that name in this run, from `least` to `usual`.
+    fn limit(&self, name: &'static str, least: u64, usual: u64) -> u64;
 }
 
 /// A safeguard inside a node that a simulation can take out, to show that it notices.
@@ -52,6 +54,12 @@ pub enum InjectedBug {
     VotesAfterRestart,
     /// A commit takes effect before the oracle has passed its timestamp.
     CommitWaitSkipped,
+    /// A transaction that has written no rows commits whether or not it still has its locks.
+    LocksUnconfirmed,
+    /// A group reports a commit that it has forgotten as an abort.
+    ForgottenAborts,
+    /// A coordinator reports which sessions live, but not which advisory locks they hold.
+    AdvisoryLocksUnreported,
 }
 
 thread_local! {
@@ -122,6 +130,18 @@ pub fn preemption_point() {
 /// Whether a simulation has injected this bug; never outside of one.
 pub fn has_bug(bug: InjectedBug) -> bool {
     SIMULATION.with(|slot| slot.get().is_some_and(|simulation| simulation.has_bug(bug)))
+}
+
+/// The limit `usual`. A simulation may choose a lower one, down to `least`, so that a short run
+/// reaches it. Correctness must not depend on the choice.
+pub fn shrunk(name: &'static str, least: u64, usual: u64) -> u64 {
+    SIMULATION.with(|slot| slot.get().map_or(usual, |it| it.limit(name, least, usual)))
+}
+
+/// The same for a timeout, in whole milliseconds.
+pub fn shrunk_time(name: &'static str, least_ms: u64, usual: Duration) -> Duration {
+    let usual_ms = u64::try_from(usual.as_millis()).unwrap_or(u64::MAX);
+    Duration::from_millis(shrunk(name, least_ms, usual_ms))
 }
 
 pub(crate) fn note_started(node: Option<SimulatedNode>, task: AbortHandle) {

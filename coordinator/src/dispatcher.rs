@@ -140,6 +140,7 @@ pub(crate) async fn execute(
 ) -> Result<StatementResult, Report> {
     session.take_over_settings();
     session.refuse_in_failed_block(&prepared.statement)?;
+    session.locks.require_held()?;
     // A TRUNCATE that was cancelled leaves it set.
     session.statement.ignores_row_events = false;
     let lacks_lease = session.coordinator.has_lost_schema_lease();

@@ -8,6 +8,7 @@ use common::ids::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::advisory_api::{AdvisoryReply, AdvisoryRequest};
 use crate::catalog_api::{
     CatalogApi, ClockReading, Heartbeat, LeaseGrant, RegisterRequest, Registration, SequenceAnswer,
     SequenceCall, UpdateStream,
@@ -111,6 +112,7 @@ calls! {
     LockToWrite lock_to_write(request: LockRequest) -> Vec<LockedRow>;
     Admit admit(request: LockRequest, lease_ms: u32) -> u32;
     LockTable lock_table(request: LockTableRequest) -> ();
+    Advisory advisory(request: AdvisoryRequest) -> AdvisoryReply;
     AdvisoryLock advisory_lock(key: AdvisoryKey, mode: LockMode, wait: LockWait) -> bool;
     AdvisoryUnlock advisory_unlock(session: i32, key: AdvisoryKey, keep: Option<LockMode>) -> ();
     KeepSessions keep_sessions(sessions: Vec<i32>) -> ();
@@ -127,6 +129,7 @@ calls! {
     Decide decide(transaction: TransactionId, outcome: Outcome) -> ();
     #[serde(rename = "VoteOf")]
     PrepareOutcomeOf prepare_outcome_of(transaction: TransactionId) -> PrepareOutcome;
+    OutcomeSince outcome_since(transaction: TransactionId, since: Timestamp) -> PrepareOutcome;
     KeepAlive keep_alive(transactions: Vec<TransactionId>) -> ();
     IndexFeed index_feed(request: IndexFeedRequest) -> Timestamp;
     IndexFresh index_fresh(

@@ -228,7 +228,8 @@ pub trait CatalogApi: Send + Sync {
     /// Reports that every prepare of a group below `up_to` has its decision there; learns the same
     /// of all groups that have reported since the catalog began. A group that has committed below
     /// them all needs to remember that no more. A closed group reports [`Timestamp::MAX`] once it
-    /// will never prepare again.
+    /// will never prepare again. Since protocol 17 the answer includes [`GroupId::CATALOG`], with a
+    /// timestamp below which no commit still has prepared schema changes.
     async fn prepares_decided(
         &self,
         group: GroupId,

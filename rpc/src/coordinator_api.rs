@@ -139,6 +139,10 @@ pub struct SessionLock {
     pub session: i32,
     pub key: AdvisoryKey,
     pub mode: LockMode,
+    /// The [number](crate::advisory_api::AdvisoryRequest::serial) of the request that took it.
+    /// Since protocol 17.
+    #[serde(default)]
+    pub serial: u64,
 }
 
 /// What a coordinator does. Two implementations: the coordinator itself, and the client over the

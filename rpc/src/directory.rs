@@ -167,10 +167,7 @@ impl WorkerDirectory for ClusterDirectory {
     }
 
     fn coordinators(&self) -> CoordinatorDirectory {
-        CoordinatorDirectory {
-            clients: Mutex::default(),
-            transport: Some(Arc::clone(&self.transport)),
-        }
+        CoordinatorDirectory::over(Arc::clone(&self.transport))
     }
 }
 
@@ -183,6 +180,11 @@ pub struct CoordinatorDirectory {
 }
 
 impl CoordinatorDirectory {
+    /// One that reaches the coordinators over a transport.
+    pub fn over(transport: Arc<dyn Transport>) -> Self {
+        Self { clients: Mutex::default(), transport: Some(transport) }
+    }
+
     /// Those of these (names with addresses) that can be called; connections to others are
     /// forgotten. One without an address is inside another process.
     pub fn clients<'a>(

@@ -5,6 +5,7 @@
 //! | [`worker_api`] | what a group's leader does for coordinators and other groups |
 //! | [`reads`] | the messages of its batched lookups |
 //! | [`row_change`] | those of an UPDATE or DELETE that it runs whole |
+//! | [`advisory_api`] | what it does as the keeper of advisory locks |
 //! | [`handover_api`] | what it does when partitions move, split or merge |
 //! | [`maintenance_api`] | what it does for those who look after its tables |
 //! | [`catalog_api`] | what the catalog does for everybody |
@@ -25,6 +26,7 @@
 //! Errors cross as [`common::error::Report`], so that a worker's code, detail and hint survive the
 //! trip.
 
+pub mod advisory_api;
 pub mod beat;
 pub mod calls;
 pub mod catalog_api;
@@ -46,6 +48,6 @@ pub mod worker_api;
 
 /// The version of the messages. Nodes report it to the catalog, and use what a version has added
 /// once all speak it.
-pub const PROTOCOL: u32 = 16;
+pub const PROTOCOL: u32 = 17;
 /// The largest message, in bytes; a larger answer or request is an error.
 pub const MESSAGE_MAX: usize = 256 << 20;

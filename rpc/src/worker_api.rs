@@ -27,7 +27,16 @@
 //!    same for everybody.
 //!
 //! A serializable transaction's commit or prepare carries what it has read ([`Validation`]); a
-//! group where it has only read prepares too.
+//! group where it has only read prepares too. One that has only locked sends each group a commit
+//! without writes, which fails where its locks are gone.
+//!
+//! # Remembered outcomes
+//!
+//! A group remembers a commit for as long as one of its participants is undecided, and otherwise
+//! for a limited time. So a coordinator that asks late may get [`PrepareOutcome::Forgotten`], and
+//! must then report the outcome as unknown. A commit with schema changes names
+//! [`GroupId::CATALOG`] as one more participant, which is never asked, and which counts as
+//! undecided until those changes are made.
 //!
 //! # Versions and epochs
 //!
@@ -52,6 +61,7 @@ use futures::Stream;
 use serde::{Deserialize, Serialize};
 pub use telemetry::tally::RowsRead;
 
+use crate::advisory_api::{AdvisoryReply, AdvisoryRequest};
 use crate::handover_api::{HandoverReply, HandoverRequest};
 use crate::locks::{AdvisoryKey, EndOfWait, HeldLock, LockWaiter, WaitTicket};
 pub use crate::locks::{LockMode, LockWait, WaitLimit};
@@ -61,6 +71,8 @@ use crate::row_change::{ChangeRequest, ChangeResponse};
 
 /// The first version of the protocol that has [`WorkerApi::admit`].
 pub const ADMIT_PROTOCOL: u32 = 10;
+/// The first version that has [`WorkerApi::outcome_since`], and the catalog as a participant.
+pub const OUTCOMES_PROTOCOL: u32 = 17;
 
 /// The answer to a call: an error is what the client may see.
 pub type Answer<T> = Result<T, Report>;
@@ -455,8 +467,8 @@ pub enum PrepareOutcome {
     Decided(Outcome),
     /// It had not prepared and never will.
     Forbidden,
-    /// As [`Self::Forbidden`] for a transaction of several groups. One of a single group is so old
-    /// that its commit may have been forgotten.
+    /// It will not prepare from now on, but it may have committed and been forgotten. Only a
+    /// participant that is still undecided may take this for an abort.
     Forgotten,
 }
 
@@ -618,6 +630,9 @@ pub trait WorkerApi: Send + Sync {
     async fn admit(&self, request: LockRequest, lease_ms: u32) -> Answer<u32>;
     /// Locks a table until the transaction ends, against what others do at this group.
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()>;
+    /// Takes, releases or renews advisory locks. Since protocol 17; older nodes use the next three
+    /// calls instead.
+    async fn advisory(&self, request: AdvisoryRequest) -> Answer<AdvisoryReply>;
     /// Locks an advisory key for the session that `wait` names; answers whether it has it (a wait
     /// with a limit of its own is an error when it ends, one that does not wait is `false`).
     async fn advisory_lock(&self, key: AdvisoryKey, mode: LockMode, wait: LockWait)
@@ -657,6 +672,13 @@ pub trait WorkerApi: Send + Sync {
     async fn decide(&self, transaction: TransactionId, outcome: Outcome) -> Answer<()>;
     /// Returns the prepare outcome, or forbids the prepare.
     async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome>;
+    /// The same for a caller who knows that no commit of the transaction is below `since`, or can
+    /// have been forgotten ([`Timestamp::MAX`]). Since [`OUTCOMES_PROTOCOL`].
+    async fn outcome_since(
+        &self,
+        transaction: TransactionId,
+        since: Timestamp,
+    ) -> Answer<PrepareOutcome>;
     /// Keeps a transaction's participant alive; one that is not heard of for a while is aborted.
     async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()>;
     /// Takes a batch of an asynchronous index's changes; answers the watermark that is durable now.

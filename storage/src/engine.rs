@@ -115,6 +115,8 @@ pub(crate) struct Shared {
     pub(crate) room: Condvar,
     pub(crate) last_timestamp: AtomicU64,
     pub(crate) oldest_snapshot: AtomicU64,
+    /// See [`Engine::forgotten_below`].
+    pub(crate) forgotten_below: AtomicU64,
     /// Below which timestamps the prepares of each group have their decisions.
     pub(crate) decided_up_to: RwLock<HashMap<GroupId, Timestamp>>,
     pub(crate) hold: AtomicU64,
@@ -429,6 +431,12 @@ impl Engine {
     /// What the log says about a transaction.
     pub fn transaction_state(&self, id: TransactionId) -> TransactionState {
         self.shared.transactions.state(id)
+    }
+
+    /// Every commit that this copy has forgotten is below this timestamp. Ask it after the
+    /// transaction's state.
+    pub fn forgotten_below(&self) -> Timestamp {
+        Timestamp(self.shared.forgotten_below.load(Ordering::SeqCst))
     }
 
     /// Shows readers the outcome of a prepared transaction (its commit timestamp, or `None`) whose

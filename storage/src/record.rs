@@ -46,7 +46,7 @@ pub enum Record {
 /// What the log says about a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TransactionState {
-    /// Nothing, or it was decided so long ago that nobody can ask.
+    /// Nothing, or its decision is [forgotten](crate::Engine::forgotten_below).
     Unknown,
     /// It has written and has not prepared.
     Open,

@@ -4,6 +4,9 @@
 //! The table is a function of the log: a checkpoint stores it as it was at its position, recovery
 //! applies the log's records after that. It is sharded, so that readers rarely meet the one writer.
 //!
+//! Old decisions are forgotten, whatever snapshots are open. What the table still has says how far
+//! that may have gone ([`forgetting_bound`]), so every copy knows it, also after a restart.
+//!
 //! ROLLBACK TO removes nothing: it notes from when to when the transaction's versions are void
 //! ([`Undone`]). A version's key has the timestamp of its writing, so that says it all, however
 //! many versions there are; the flush drops them in time.
@@ -13,11 +16,32 @@ use std::sync::Arc;
 
 use common::ids::IdMap;
 use common::ids::{GroupId, LogPosition, Timestamp, TransactionId};
+use common::simulation;
 use parking_lot::RwLock;
 
 use crate::record::{Record, TransactionState};
 
 const SHARDS: usize = 32;
+/// So many decisions are remembered even if nothing needs them any more, for those who ask late.
+const REMEMBERED_DECISIONS: u64 = 65_536;
+/// So are all that lie within this many timestamps of the newest one: about ten seconds.
+const REMEMBERED_SPAN: u64 = 10_000_000 << 10;
+
+/// See [`REMEMBERED_DECISIONS`].
+pub(crate) fn remembered_decisions() -> usize {
+    simulation::shrunk("remembered decisions", 1, REMEMBERED_DECISIONS) as usize
+}
+
+/// The timestamp below which decisions may be forgotten, for a log whose newest one is `newest`.
+/// It follows from the decisions at or above it alone, so forgetting the others does not lower it.
+pub(crate) fn forgetting_bound(entries: &[(TransactionId, Entry)], newest: Timestamp) -> Timestamp {
+    let mut times: Vec<_> = entries.iter().filter_map(|(id, entry)| entry.time(*id)).collect();
+    let Some(older) = times.len().checked_sub(remembered_decisions()) else {
+        return Timestamp::MIN;
+    };
+    let span = simulation::shrunk("remembered span", 1 << 20, REMEMBERED_SPAN);
+    (*times.select_nth_unstable(older).1).min(Timestamp(newest.0.saturating_sub(span)))
+}
 
 /// What a reader needs to know about a tagged version of another transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,6 +120,15 @@ impl Entry {
     pub(crate) fn may_be_asked(&self, decided_up_to: &HashMap<GroupId, Timestamp>) -> bool {
         let State::Committed { at, participants, .. } = &self.state else { return false };
         !participants.iter().all(|group| decided_up_to.get(group).is_some_and(|up_to| at < up_to))
+    }
+
+    /// The timestamp by which a decision ages: that of the commit, or the id of an abort.
+    pub(crate) fn time(&self, id: TransactionId) -> Option<Timestamp> {
+        match self.state {
+            State::Open | State::Prepared { .. } => None,
+            State::Committed { at, .. } => Some(at),
+            State::Aborted { .. } => Some(Timestamp(id.0)),
+        }
     }
 
     /// Where the decision stands.
@@ -239,9 +272,13 @@ impl TransactionTable {
         }
     }
 
-    /// Puts an entry as a checkpoint stored it.
-    pub(crate) fn restore(&self, id: TransactionId, entry: Entry) {
-        self.shard(id).write().insert(id, entry);
+    /// A table with the entries that a checkpoint stored.
+    pub(crate) fn restored(entries: Vec<(TransactionId, Entry)>) -> Self {
+        let table = Self::new();
+        for (id, entry) in entries {
+            table.shard(id).write().insert(id, entry);
+        }
+        table
     }
 
     /// A copy of all entries, by id.
@@ -268,6 +305,22 @@ impl TransactionTable {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_bound_of_forgetting_follows_from_what_is_remembered() {
+        let commit = |at: u64| {
+            let (decided, participants) = (LogPosition(at), Arc::default());
+            let state = State::Committed { at: Timestamp(at), decided, participants };
+            (TransactionId(at - 1), Entry::new(state))
+        };
+        let mut entries: Vec<_> = (1..REMEMBERED_DECISIONS).map(commit).collect();
+        assert_eq!(forgetting_bound(&entries, Timestamp::MAX), Timestamp::MIN);
+        entries.extend((REMEMBERED_DECISIONS..REMEMBERED_DECISIONS + 100).map(commit));
+        assert_eq!(forgetting_bound(&entries, Timestamp(REMEMBERED_SPAN + 40)), Timestamp(40));
+        assert_eq!(forgetting_bound(&entries, Timestamp::MAX), Timestamp(100));
+        entries.retain(|(id, entry)| entry.time(*id) >= Some(Timestamp(100)));
+        assert_eq!(forgetting_bound(&entries, Timestamp::MAX), Timestamp(100));
+    }
 
     #[test]
     fn a_commit_is_remembered_until_all_participants_know_it() {

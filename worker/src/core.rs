@@ -1,6 +1,7 @@
 //! The state that all parts of a worker share.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use catalog::client::CatalogCache;
@@ -23,6 +24,7 @@ use crate::index::feed_progress::Feeds;
 use crate::index::tails::Tails;
 use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
+use crate::locks::advisory_clients::AdvisoryClients;
 use crate::locks::advisory_holders::Advisory;
 use crate::locks::leases::Leases;
 use crate::locks::writers::Writers;
@@ -58,6 +60,9 @@ pub(crate) struct Core {
     pub(crate) participants: Participants,
     pub(crate) closing: Closing,
     pub(crate) advisory: Advisory,
+    pub(crate) advisory_clients: AdvisoryClients,
+    /// Whether it knows every version of the catalog that the group's earlier leaders knew.
+    pub(crate) has_caught_up: AtomicBool,
     pub(crate) validator: Arc<Validator>,
     pub(crate) sizes: Sizes,
     pub(crate) targets: Targets,
@@ -96,6 +101,19 @@ impl Core {
     pub(crate) async fn await_version(&self, version: CatalogVersion) -> Result<()> {
         if self.cache.peek().version() < version {
             self.state(version).await?;
+        }
+        Ok(())
+    }
+
+    /// Before a new leader admits its first writer. Its predecessor may have confirmed the locks of
+    /// a schema change, which has relied on the catalog to keep writers out ever since.
+    pub(crate) async fn catch_up_once(&self) -> Result<()> {
+        if !self.has_caught_up.load(Ordering::Acquire) {
+            // An empty proposal answers the newest version.
+            let nothing = catalog::state::changes::serialize(&[]);
+            let newest = self.catalog.propose(CatalogVersion(u64::MAX), nothing).await?;
+            self.await_version(newest).await?;
+            self.has_caught_up.store(true, Ordering::Release);
         }
         Ok(())
     }

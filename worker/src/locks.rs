@@ -3,7 +3,8 @@
 //!
 //! State: this file has the lock table, built from [`shard`] and [`entry`]. [`held`] is one owner's
 //! set of locks, [`writers`] tracks who writes each table, [`announcement`] marks a table that is
-//! being locked, and [`advisory_holders`] lists the sessions with advisory locks.
+//! being locked, [`advisory_holders`] lists the sessions with advisory locks, and
+//! [`advisory_clients`] their coordinators.
 //! [`early_release`] and [`implicit`] are the two exceptions to the first invariant below.
 //!
 //! Operations: [`tables`] (LOCK TABLE), [`leases`], [`advisory`] and [`deadlocks`]. Row locks are
@@ -36,6 +37,7 @@ use tokio::time::Instant;
 use crate::error::Result;
 
 pub(crate) mod advisory;
+pub(crate) mod advisory_clients;
 pub(crate) mod advisory_holders;
 pub(crate) mod announcement;
 pub(crate) mod deadlocks;

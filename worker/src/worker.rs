@@ -17,6 +17,7 @@ use common::ids::{
     CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId,
 };
 use query::scan::ScanSource;
+use rpc::advisory_api::{AdvisoryReply, AdvisoryRequest};
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
@@ -44,6 +45,7 @@ use crate::identity::{Description, Keepers, Registered};
 use crate::index::feed_progress::Feeds;
 use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
+use crate::locks::advisory_clients::AdvisoryClients;
 use crate::locks::advisory_holders::Advisory;
 use crate::read::scan::StorageScan;
 use crate::sizes::Sizes;
@@ -161,6 +163,9 @@ impl Worker {
             tails: Default::default(),
             capture: Capture::load(&engine)?,
             closing: Closing::load(&engine),
+            advisory_clients: AdvisoryClients::load(&engine, clock.monotonic())?,
+            // The only copy of a group has no leader but this process.
+            has_caught_up: (!pipeline.is_replicated()).into(),
             oracle,
             copies: Default::default(),
             activity: Default::default(),
@@ -309,6 +314,10 @@ impl WorkerApi for Worker {
         Ok(self.core.lock_table(request).await?)
     }
 
+    async fn advisory(&self, request: AdvisoryRequest) -> Answer<AdvisoryReply> {
+        Ok(self.core.serve_advisory(request).await?)
+    }
+
     async fn advisory_lock(
         &self,
         key: AdvisoryKey,
@@ -316,7 +325,7 @@ impl WorkerApi for Worker {
         wait: LockWait,
     ) -> Answer<bool> {
         self.core.recover_advisory_locks(&[]).await;
-        Ok(self.core.advisory_lock(key, mode, wait).await?)
+        Ok(self.core.advisory_lock(key, mode, wait, 0).await?)
     }
 
     async fn advisory_unlock(
@@ -326,7 +335,7 @@ impl WorkerApi for Worker {
         keep: Option<LockMode>,
     ) -> Answer<()> {
         self.core.recover_advisory_locks(&[session]).await;
-        self.core.advisory_unlock(session, key, keep);
+        self.core.advisory_unlock(session, key, keep, u64::MAX);
         Ok(())
     }
 
@@ -385,7 +394,16 @@ impl WorkerApi for Worker {
     }
 
     async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome> {
-        Ok(self.core.prepare_outcome_of(transaction).await?)
+        // A transaction commits above its id.
+        self.outcome_since(transaction, Timestamp(transaction.0)).await
+    }
+
+    async fn outcome_since(
+        &self,
+        transaction: TransactionId,
+        since: Timestamp,
+    ) -> Answer<PrepareOutcome> {
+        Ok(self.core.outcome_since(transaction, since).await?)
     }
 
     async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()> {

@@ -56,13 +56,21 @@ impl CatalogService {
         group: GroupId,
         up_to: Timestamp,
     ) -> Vec<(GroupId, Timestamp)> {
+        // Schema changes that are prepared later belong to commits above this timestamp.
+        let now = self.oracle.take(1).unwrap_or(Timestamp::MIN);
         let state = self.state();
+        let prepared = state.pending_changes().filter(|(_, pending)| pending.prepared.is_some());
+        let own = prepared.map(|(id, _)| Timestamp(id.0)).fold(now, Timestamp::min);
         let decided = &mut self.groups.lock().decided;
         decided.insert(group, up_to);
         // A group that was dropped asks nobody any more.
         let ever = state.contents().workers.values().flat_map(|worker| worker.groups());
         decided.extend(ever.filter(|id| state.group(*id).is_none()).map(|id| (id, Timestamp::MAX)));
-        decided.iter().map(|(group, up_to)| (*group, *up_to)).collect()
+        decided
+            .iter()
+            .map(|(group, up_to)| (*group, *up_to))
+            .chain([(GroupId::CATALOG, own)])
+            .collect()
     }
 
     /// Closes and drops the groups whose time has come.

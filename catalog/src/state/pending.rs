@@ -17,6 +17,9 @@
 //! locks are released when its rows commit, before the changes are visible. Whoever finds a
 //! prepared transaction whose coordinator is gone asks the participants named in it. Changes that
 //! are not prepared are removed when their coordinator falls silent.
+//!
+//! A transaction without rows prepares its changes too if it has locked a table, because a lock can
+//! be lost and a hold cannot. Its participants never commit, so [`Step::Finish`] is its commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -17,6 +17,7 @@ use syntax::statement::role::RoleStatement;
 use syntax::table::action::TableAction;
 
 use crate::change::consequences::Consequences;
+use crate::change::table_locks::release_locks_of_steps;
 use crate::change::transaction::{NewestRows, end_alone, refuse_in_block};
 use crate::database::schemas::{create_schema, rename_schema};
 use crate::database::{databases, extension};
@@ -97,7 +98,7 @@ async fn execute_plain(
             statement_checks::of_statement(session, tree)?;
             let is_alone = session.open_block(true);
             let work = async {
-                if truncate.restarts_identity {
+                if is_alone || truncate.restarts_identity {
                     session.begin_schema_changes().await?;
                 }
                 let consequences = Consequences::begin(session);
@@ -147,6 +148,9 @@ async fn execute_in_transaction(
         Ok(done) => Box::pin(consequences.carry_out(session)).await.map(|()| done),
         failed => failed,
     };
+    if is_online && done.is_ok() {
+        release_locks_of_steps(session).await;
+    }
     let done = done.map_err(|error| match has_position(tree, &error) {
         true => error,
         false => error.with(|error| error.position = None),

@@ -287,7 +287,12 @@ async fn end_block(session: &mut SessionState, commit: bool) -> Result<bool, Rep
     session.cursors.end_block(commit && result.is_ok());
     session.end_transaction_locks().await;
     if let Some(began) = began.filter(|_| !commit || result.is_err()) {
-        session.numbers.roll_back(began);
+        match &result {
+            Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
+                session.numbers.forget(began)
+            }
+            _ => session.numbers.roll_back(began),
+        }
     }
     if let Some(at) = result? {
         session.last_commit = session.last_commit.max(at);

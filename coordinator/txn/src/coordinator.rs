@@ -302,16 +302,21 @@ impl Coordinator {
         self.has_replicated_groups.load(Ordering::Relaxed)
     }
 
+    /// Whether every worker speaks that version of the protocol.
+    pub(crate) fn all_speak(&self, protocol: u32) -> bool {
+        self.protocol.load(Ordering::Relaxed) >= protocol
+    }
+
     /// Whether a group's leader is on another node, and can run a statement whole.
     pub fn sends_statements_to(&self, group: GroupId) -> bool {
         self.runs_raft(group)
             && !self.directory.is_local(group)
-            && self.protocol.load(Ordering::Relaxed) >= rpc::row_change::FIRST_PROTOCOL
+            && self.all_speak(rpc::row_change::FIRST_PROTOCOL)
     }
 
     /// Whether such a leader also takes [`crate::transaction::Transaction::admit`].
     pub fn leases_admissions_at(&self, group: GroupId) -> bool {
-        self.sends_statements_to(group) && self.protocol.load(Ordering::Relaxed) >= ADMIT_PROTOCOL
+        self.sends_statements_to(group) && self.all_speak(ADMIT_PROTOCOL)
     }
 
     /// A timestamp: a snapshot that sees every commit that was acknowledged before this call.

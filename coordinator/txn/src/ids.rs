@@ -10,7 +10,7 @@ use rpc::catalog_api::ID_RUN;
 
 use crate::coordinator::Coordinator;
 
-/// A group forgets the commits of transactions with old ids, so a run is discarded at this age.
+/// An id tells a group how old a commit can be at most, so a run is discarded at this age.
 const AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The reserved run, and when it was asked for, by the monotonic clock.

@@ -9,6 +9,11 @@
 //! ([`catalog::state::claims`]). A statement locks them at its end, and runs again if they
 //! conflict by then (see the crate `ddl`). A later conflict, with a change that takes no such
 //! locks, fails the transaction with 40001.
+//!
+//! A change that has locked a table relies on the rows that it has seen there. A failover can take
+//! the lock at any moment, so the catalog must hold the table before the groups confirm the lock:
+//! the changes are prepared, the rows commit or the locks are confirmed, and the changes are
+//! finished.
 
 mod announcement;
 mod cleanup;
@@ -61,6 +66,8 @@ struct Changes {
     locked: Claims,
     /// The tables that the running statement has locked, as they were committed then.
     read: HashMap<Oid, Arc<Table>>,
+    /// Whether any statement has locked a table that others use.
+    has_locked_table: bool,
     /// The newest version that `made` could be applied to.
     state: Option<Arc<TransactionState>>,
     /// The last view, and the state that it shows.
@@ -157,7 +164,9 @@ impl SchemaChanges {
     /// that from changing through a type or a cascade.
     pub fn note_read(&self, table: Oid) {
         if let Some(committed) = self.coordinator.state().table(table) {
-            self.changes.lock().read.entry(table).or_insert(committed);
+            let mut changes = self.changes.lock();
+            changes.read.entry(table).or_insert(committed);
+            changes.has_locked_table = true;
         }
     }
 
@@ -311,17 +320,14 @@ impl SchemaChanges {
         rows: Option<Transaction>,
         changes: Vec<Change>,
     ) -> Result<Option<Timestamp>, Report> {
-        let Some(rows) = rows else { return self.publish(changes).await.map(|()| None) };
+        let Some(mut rows) = rows else {
+            return self.publish(Step::Publish(changes)).await.map(|()| None);
+        };
         let participants = rows.prepare_participants();
         if participants.is_empty() {
-            let published = self.publish(changes).await;
-            // What was locked for the changes stays locked until its workers know them.
-            match published {
-                Ok(()) => rows.release(self.coordinator.cache.current().version()).await,
-                Err(_) => rows.abort().await,
-            }
-            return published.map(|()| None);
+            return self.commit_without_rows(rows, changes).await.map(|()| None);
         }
+        rows.precede_schema_changes();
         if let Err(error) = self.prepare(participants, changes).await {
             rows.abort().await;
             self.discard().await;
@@ -353,10 +359,44 @@ impl SchemaChanges {
         }
     }
 
-    /// Publishes the changes of a transaction that wrote no rows.
-    async fn publish(&self, changes: Vec<Change>) -> Result<(), Report> {
+    /// Commits a transaction that has only locked and changed the schema.
+    async fn commit_without_rows(
+        self: Arc<Self>,
+        locks: Transaction,
+        changes: Vec<Change>,
+    ) -> Result<(), Report> {
+        let holders = locks.lock_holders();
+        // The locks of names and objects only spare conflicts that the catalog would find itself.
+        let needs_hold =
+            self.changes.lock().has_locked_table && !changes.is_empty() && !holders.is_empty();
+        let publishing = async {
+            if needs_hold {
+                self.prepare(holders, changes).await?;
+                locks.confirm_locks(self.coordinator.cache.current().version()).await?;
+                self.publish(Step::Finish).await
+            } else {
+                locks.confirm_locks(CatalogVersion::default()).await?;
+                self.publish(Step::Publish(changes)).await
+            }
+        };
+        let published = publishing.await;
+        if published.is_ok() {
+            // What was locked for the changes stays locked until its workers know them.
+            locks.release(self.coordinator.cache.current().version()).await;
+            return published;
+        }
+        locks.abort().await;
+        if needs_hold {
+            // Dropping the changes then discards them, which leaves finished ones alone.
+            self.changes.lock().status = PendingStatus::Unknown;
+        }
+        published
+    }
+
+    /// Takes the step that commits a transaction without rows.
+    async fn publish(&self, step: Step) -> Result<(), Report> {
         fail_point::reached("coordinator.before_publish");
-        match self.propose_last(Step::Publish(changes)).await {
+        match self.propose_last(step).await {
             Ok(()) => self.end(),
             Err(error) if is_lost_answer(&error) => {
                 // It may have been made.
@@ -425,11 +465,18 @@ impl SchemaChanges {
     }
 
     async fn propose_last(&self, step: Step) -> Result<(), Report> {
+        let finishes = step == Step::Finish;
         let change = Change::OfTransaction(self.transaction, step);
         for _ in 0..ATTEMPTS_MAX {
             let before = self.coordinator.state();
             let base = before.version();
-            self.state_on(before)?;
+            if !finishes {
+                self.state_on(before)?;
+            } else if !self.is_prepared() {
+                // Another coordinator has taken this one for dead. If it does so after this look,
+                // the proposal is stale.
+                return Err(CatalogError::Discarded.into());
+            }
             match self.coordinator.propose(base, std::slice::from_ref(&change)).await {
                 Ok(_) => return Ok(()),
                 Err(error) if error.retryable => {

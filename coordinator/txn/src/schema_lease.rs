@@ -104,6 +104,11 @@ impl Coordinator {
         Ok(())
     }
 
+    /// A timestamp that the oracle has passed, and usually a recent one.
+    pub(crate) fn passed_timestamp(&self) -> Timestamp {
+        Timestamp(self.lease.granted.load(Ordering::Acquire))
+    }
+
     /// The round trip to the catalog's leader, if that is distant.
     pub fn catalog_distance(&self) -> Option<Duration> {
         let least = self.lease.round_trips.iter().map(|took| took.load(Ordering::Relaxed)).min();
@@ -121,7 +126,7 @@ impl Coordinator {
 
     /// Whether this coordinator knows every change that was acknowledged before a snapshot.
     pub(crate) fn knows_schema_at(&self, snapshot: Timestamp) -> bool {
-        let granted = Timestamp(self.lease.granted.load(Ordering::Acquire));
+        let granted = self.passed_timestamp();
         !self.has_lost_schema_lease()
             || physical_micros(snapshot)
                 < physical_micros(granted).saturating_add_unsigned(micros(SCHEMA_LEASE))

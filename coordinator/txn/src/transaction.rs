@@ -14,6 +14,7 @@ mod commit;
 mod inserted;
 pub(crate) mod leases;
 mod lock_reads;
+mod locks_alone;
 mod moves;
 mod refusals;
 
@@ -143,6 +144,10 @@ pub struct Transaction {
     /// The log of the session's cursors, once it has steps of this transaction.
     moved: Option<Arc<MovedRows>>,
     serializable: Option<SerializableReads>,
+    /// A timestamp from before its commit was sent, which that cannot be below.
+    commits_since: Timestamp,
+    /// Whether schema changes follow its commit, so that the groups must remember that until then.
+    has_schema_changes: bool,
     ended: bool,
 }
 
@@ -168,6 +173,8 @@ impl Transaction {
             inserted: InsertedRows::default(),
             moved: None,
             serializable: None,
+            commits_since: Timestamp(id.0),
+            has_schema_changes: false,
             ended: false,
         })
     }

@@ -167,9 +167,12 @@ impl TransactionBlock {
     }
 
     /// Lets go of what a block without writes has locked, at leaders that know this version of the
-    /// catalog.
+    /// catalog. Its commit then no longer depends on those locks.
     pub async fn release_locks(&mut self, version: CatalogVersion) {
-        if let Some(transaction) = self.0.as_mut().and_then(|block| block.transaction.take()) {
+        let has_only_locks = |work: &mut Transaction| work.prepare_participants().is_empty();
+        if let Some(transaction) =
+            self.0.as_mut().and_then(|block| block.transaction.take_if(has_only_locks))
+        {
             transaction.release(version).await;
         }
     }

@@ -33,6 +33,11 @@ impl TransactionNumbers {
             .for_each(|(_, rolled_back)| *rolled_back = true);
     }
 
+    /// Forgets a transaction whose outcome is unknown.
+    pub fn forget(&self, began_micros: i64) {
+        self.0.lock().retain(|(began, _)| *began != began_micros);
+    }
+
     /// Whether a transaction was rolled back; `None` for one that had no number, or that nobody
     /// remembers.
     pub fn rolled_back(&self, began_micros: i64) -> Option<bool> {

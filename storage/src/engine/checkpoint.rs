@@ -21,10 +21,8 @@ use crate::checkpoint_file::CheckpointState;
 use crate::engine::{Shard, Shared};
 use crate::error::StorageError;
 use crate::flush::{self, Rules};
+use crate::transactions::{Entry, forgetting_bound, remembered_decisions};
 use crate::view::Layers;
-
-/// So many decisions are remembered even if nothing needs them any more, for those who ask late.
-const REMEMBERED_DECISIONS: usize = 65_536;
 
 /// Decisions that nothing needs any more, as soon as the readers of then are gone.
 #[derive(Debug)]
@@ -253,25 +251,24 @@ impl Shared {
     /// Forgets decisions that no version, no reader and no late question needs.
     pub(crate) fn forget(&self, checkpointer: &mut Checkpointer) -> Result<(), StorageError> {
         let position = LogPosition(self.checkpoint_position.load(Ordering::Acquire));
-        let oldest = self.oldest_snapshot.load(Ordering::Acquire);
+        let entries = self.transactions.entries();
+        let bound = self.raise_forgotten_below(&entries);
         let decided_up_to = self.decided_up_to.read();
-        let mut decided: Vec<_> = self
-            .transactions
-            .entries()
+        let mut decided: Vec<_> = entries
             .into_iter()
             .filter(|(_, entry)| !entry.may_be_asked(&decided_up_to))
-            .filter_map(|(id, entry)| {
-                entry.decided().filter(|decided| *decided <= position).map(|decided| (decided, id))
-            })
+            .filter_map(|(id, entry)| Some((entry.decided()?, id, entry.time(id)?)))
+            .filter(|(decided, ..)| *decided <= position)
             .collect();
-        decided.sort_unstable();
-        decided.truncate(decided.len().saturating_sub(REMEMBERED_DECISIONS));
         drop(decided_up_to);
+        // The latest decisions of the log stay too: they refuse the late calls of old transactions.
+        decided.sort_unstable();
+        decided.truncate(decided.len().saturating_sub(remembered_decisions()));
+        decided.retain(|(.., time)| *time < bound);
         let tagged = if decided.is_empty() { HashSet::new() } else { checkpointer.tagged()? };
-        let unneeded = |id: &TransactionId| {
-            id.0 < oldest && !tagged.contains(id) && !checkpointer.forgetting.contains(id)
-        };
-        let ids: HashSet<_> = decided.into_iter().map(|(_, id)| id).filter(unneeded).collect();
+        let unneeded =
+            |id: &TransactionId| !tagged.contains(id) && !checkpointer.forgetting.contains(id);
+        let ids: HashSet<_> = decided.into_iter().map(|(_, id, _)| id).filter(unneeded).collect();
         if !ids.is_empty() {
             checkpointer.forgetting.extend(&ids);
             let readers = checkpointer.retired.clone();
@@ -285,6 +282,14 @@ impl Shared {
             checkpointer.forgettable.pop_front();
         }
         Ok(())
+    }
+
+    /// Announces how far the decisions of the table may be forgotten, before any of them is.
+    pub(crate) fn raise_forgotten_below(&self, entries: &[(TransactionId, Entry)]) -> Timestamp {
+        let newest = Timestamp(self.last_timestamp.load(Ordering::Acquire));
+        let bound = forgetting_bound(entries, newest);
+        self.forgotten_below.fetch_max(bound.0, Ordering::SeqCst);
+        bound
     }
 
     /// Removes segments that neither recovery nor a reader of the log needs.

@@ -69,10 +69,6 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     };
     let opened = open_bases(&options, &bases, &state)?;
     let space = Arc::new(Space::open(Arc::clone(&disk), &directory));
-    let transactions = TransactionTable::new();
-    for (id, entry) in state.transactions {
-        transactions.restore(id, entry);
-    }
     let shared = Shared {
         directory,
         bases,
@@ -80,7 +76,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
         memtable_bytes_max: options.memtable_bytes_max.into(),
         disk,
         shards: opened.shards,
-        transactions: Arc::new(transactions),
+        transactions: Arc::new(TransactionTable::restored(state.transactions)),
         hold: AtomicU64::new(files.start().0),
         syncing: Mutex::default(),
         append: Mutex::new(LogWriter::new(
@@ -96,6 +92,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
         room: Condvar::new(),
         last_timestamp: AtomicU64::new(state.last_timestamp.0),
         oldest_snapshot: AtomicU64::new(opened.oldest_snapshot.0),
+        forgotten_below: AtomicU64::new(0),
         decided_up_to: RwLock::default(),
         checkpoint_position: AtomicU64::new(state.position.0),
         active_bytes: AtomicUsize::new(0),
@@ -107,6 +104,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
         has_thread: !common::simulation::is_active(),
         _lock: lock,
     };
+    shared.raise_forgotten_below(&shared.transactions.entries());
     replay(&shared, state.position, &opened.applied)?;
     mark_recovered(&shared, state.number)?;
     shared.files.remove_leftovers()?;

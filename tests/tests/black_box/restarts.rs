@@ -1,6 +1,7 @@
 //! What open sessions hold survives the restart of another node, or the session ends.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod lost_locks;
 mod lost_worker;
 
 use std::time::Duration;

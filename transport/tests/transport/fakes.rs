@@ -17,6 +17,7 @@ use common::ids::{
 };
 use common::sqlstate::SqlState;
 use futures::{Stream, StreamExt, stream};
+use rpc::advisory_api::{AdvisoryReply, AdvisoryRequest};
 use rpc::catalog_api::{
     CatalogApi, CatalogUpdate, Heartbeat, LeaseGrant, RegisterRequest, Registration,
     SequenceAnswer, SequenceCall, UpdateStream,
@@ -243,6 +244,20 @@ impl WorkerApi for FakeWorker {
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {
         self.note(&request);
         Ok(())
+    }
+
+    async fn advisory(&self, request: AdvisoryRequest) -> Answer<AdvisoryReply> {
+        self.note(&request);
+        Ok(AdvisoryReply::Taken)
+    }
+
+    async fn outcome_since(
+        &self,
+        transaction: TransactionId,
+        since: Timestamp,
+    ) -> Answer<PrepareOutcome> {
+        self.note(&(transaction, since));
+        Ok(PrepareOutcome::Forgotten)
     }
 
     async fn advisory_lock(
@@ -599,6 +614,7 @@ impl CoordinatorApi for FakeCoordinator {
             session: 7,
             key: AdvisoryKey::One(Oid(5), 1),
             mode: LockMode::Share,
+            serial: 3,
         }])
     }
 

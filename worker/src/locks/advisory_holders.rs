@@ -17,7 +17,8 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Locked {
     pub(super) held: Held,
-    pub(super) keys: HashSet<AdvisoryKey>,
+    /// The keys that it holds or waits for, each with the number of its latest request.
+    pub(super) keys: HashMap<AdvisoryKey, u64>,
     pub(super) heard: Duration,
 }
 
@@ -41,7 +42,7 @@ pub(super) struct Collected {
 impl Advisory {
     /// All keys that are locked.
     pub(crate) fn keys(&self) -> HashSet<AdvisoryKey> {
-        self.sessions.lock().values().flat_map(|locked| locked.keys.iter().copied()).collect()
+        self.sessions.lock().values().flat_map(|locked| locked.keys.keys().copied()).collect()
     }
 
     /// Notes that sessions live.

@@ -225,6 +225,7 @@ impl Core {
         held: &mut Held,
         wait: LockWait,
     ) -> Result<(Arc<CatalogState>, Writing)> {
+        self.catch_up_once().await?;
         self.await_version(version).await?;
         loop {
             for part in writes {

@@ -3,8 +3,8 @@
 //! A coordinator says every second that its transactions and sessions live. One that is silent may
 //! only pause and go on later, so that nothing is taken from it for a long while
 //! ([`crate::txn::participants::IDLE_LIMIT`]), unless it is certain that nobody speaks for the
-//! session any more: each coordinator that the catalog knows either says that the session is none
-//! of its own, or there is nobody left where it listened.
+//! session any more: each coordinator that this group knows of either says that the session is
+//! none of its own, or there is nobody left where it listened.
 //!
 //! A replicated group promises that others go on within a second when a node fails. So it does not
 //! wait that long with a transaction whose locks another one waits for: unless a coordinator claims
@@ -88,11 +88,8 @@ impl Core {
     /// Of these sessions, those that no coordinator claims in time; none if a coordinator has no
     /// address.
     async fn unclaimed(&self, mut sessions: HashSet<i32>) -> HashSet<i32> {
-        let state = self.cache.current();
-        let clients = self.coordinators.clients(
-            state.coordinators().map(|known| (known.name.as_str(), known.address.as_str())),
-        );
-        if clients.is_empty() || clients.len() < state.coordinators().count() {
+        let (clients, are_all) = self.coordinator_clients();
+        if clients.is_empty() || !are_all {
             return HashSet::new();
         }
         let answers: FuturesUnordered<_> = clients.iter().map(|client| client.sessions()).collect();
@@ -112,11 +109,8 @@ impl Core {
         if doubtful.is_empty() {
             return doubtful;
         }
-        let state = self.cache.current();
-        let clients = self.coordinators.clients(
-            state.coordinators().map(|known| (known.name.as_str(), known.address.as_str())),
-        );
-        if clients.is_empty() || clients.len() < state.coordinators().count() {
+        let (clients, are_all) = self.coordinator_clients();
+        if clients.is_empty() || !are_all {
             return HashSet::new();
         }
         let asked = clients.iter().map(|client| async move {

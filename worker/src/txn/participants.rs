@@ -342,8 +342,10 @@ impl Participant {
         self.resources.lock().has_written = true;
     }
 
+    /// The other groups that prepare it.
     pub(crate) fn others(&self, me: GroupId) -> Vec<GroupId> {
-        self.resources.lock().participants.iter().copied().filter(|group| *group != me).collect()
+        let is_other = |group: &GroupId| ![me, GroupId::CATALOG].contains(group);
+        self.resources.lock().participants.iter().copied().filter(is_other).collect()
     }
 
     pub(crate) fn set_participants(&self, participants: Vec<GroupId>) {

@@ -113,6 +113,7 @@ impl Core {
         let (participant, _turn) =
             self.dependent_turn(id, request.wait.session, request.is_known).await?;
         let updates = updates_in(&request.writes);
+        let is_validated = request.validation.is_some();
         let entry = Admission {
             version: request.catalog_version,
             stage: LAST_STAGE,
@@ -138,7 +139,11 @@ impl Core {
             ));
             frame
         } else if plan.is_empty() {
-            let at = self.confirmed_timestamp().await?;
+            // Locks alone need no place in the order of commits, and so no oracle.
+            let at = match is_validated {
+                true => self.confirmed_timestamp().await?,
+                false => self.pipeline.confirm().await.map(|()| Timestamp(id.0))?,
+            };
             self.participants.end(&participant, Outcome::Committed(at));
             return Ok(CommitResponse::Committed(at));
         } else {

@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::ids::TransactionId;
+use common::ids::{Timestamp, TransactionId};
+use common::simulation::{self, InjectedBug, shrunk_time};
 use rpc::worker_api::{Outcome, PrepareOutcome};
 use storage::TransactionState;
 
@@ -28,21 +29,20 @@ const RESOLVE_LIMIT: Duration = Duration::from_secs(30);
 const RESOLVE_PAUSE: Duration = Duration::from_millis(100);
 
 impl Core {
-    /// See [`rpc::worker_api::WorkerApi::prepare_outcome_of`].
-    pub(crate) async fn prepare_outcome_of(
+    /// See [`rpc::worker_api::WorkerApi::outcome_since`].
+    pub(crate) async fn outcome_since(
         self: &Arc<Self>,
         id: TransactionId,
+        since: Timestamp,
     ) -> Result<PrepareOutcome> {
-        let may_be_forgotten = self.pipeline.is_replicated()
-            && self.engine.transaction_state(id) == TransactionState::Unknown
-            && id.0 < self.engine.oldest_snapshot().0
-            && self.participants.get(id).is_none();
         let answer = self.outcome_or_forbid(id).await?;
-        Ok(if may_be_forgotten && answer == PrepareOutcome::Forbidden {
-            PrepareOutcome::Forgotten
-        } else {
-            answer
-        })
+        // An abort in the log proves no more than a gap: an earlier question may have put it in
+        // the place of a forgotten commit.
+        let is_negative =
+            matches!(answer, PrepareOutcome::Forbidden | PrepareOutcome::Decided(Outcome::Aborted));
+        let may_be_forgotten = since < self.engine.forgotten_below()
+            && !simulation::has_bug(InjectedBug::ForgottenAborts);
+        Ok(if is_negative && may_be_forgotten { PrepareOutcome::Forgotten } else { answer })
     }
 
     async fn outcome_or_forbid(self: &Arc<Self>, id: TransactionId) -> Result<PrepareOutcome> {
@@ -61,7 +61,7 @@ impl Core {
             });
         };
         // The call that runs may be making the prepare: wait for it, within limits.
-        let _late = tokio::time::timeout(PREPARE_WAIT, async {
+        let _late = tokio::time::timeout(shrunk_time("prepare wait", 1, PREPARE_WAIT), async {
             drop(participant.turn.lock().await);
             participant.not_busy().await
         })
@@ -90,7 +90,8 @@ impl Core {
             return Ok(());
         };
         let resolved = tokio::time::timeout(RESOLVE_LIMIT, async {
-            if tokio::time::timeout(READER_PATIENCE, participant.ended()).await.is_ok() {
+            let patience = shrunk_time("reader patience", 1, READER_PATIENCE);
+            if tokio::time::timeout(patience, participant.ended()).await.is_ok() {
                 return;
             }
             while let Err(error) = self.ask(&participant).await {
@@ -118,6 +119,7 @@ impl Core {
             match answer {
                 Ok(PrepareOutcome::Prepared(other)) => at = at.max(other),
                 Ok(PrepareOutcome::Decided(decided)) => outcome = Some(decided),
+                // No group forgets a commit while this participant is undecided.
                 Ok(PrepareOutcome::Forbidden | PrepareOutcome::Forgotten) => {
                     outcome = Some(Outcome::Aborted)
                 }
@@ -145,10 +147,12 @@ impl Core {
         let silent =
             |participant: &Participant, limit| now.saturating_sub(participant.heard()) > limit;
         self.advisory.forget_silent(now, &gone);
+        let idle_limit = shrunk_time("idle limit", 2_500, IDLE_LIMIT);
+        let patience = shrunk_time("decision patience", 10, DECISION_PATIENCE);
         for participant in self.participants.all() {
             let is_gone = silent(&participant, DOUBTFUL) && gone.contains(&participant.session());
             match participant.phase() {
-                Phase::Open if is_gone || silent(&participant, IDLE_LIMIT) => {
+                Phase::Open if is_gone || silent(&participant, idle_limit) => {
                     tracing::info!(
                         id = %participant.id,
                         "a transaction is aborted: its coordinator is silent"
@@ -162,8 +166,7 @@ impl Core {
                     }
                 }
                 Phase::Prepared(_)
-                    if (participant.heard() == NEVER_HEARD
-                        || silent(&participant, DECISION_PATIENCE))
+                    if (participant.heard() == NEVER_HEARD || silent(&participant, patience))
                         && participant.asking.try_lock().is_ok() =>
                 {
                     let core = Arc::clone(self);
@@ -184,6 +187,9 @@ impl Core {
                 | Phase::Prepared(_)
                 | Phase::Ended(_) => {}
             }
+        }
+        if let Err(error) = self.forget_advisory_clients().await {
+            tracing::debug!(%error, "coordinators that are gone stay on record");
         }
     }
 

@@ -50,3 +50,12 @@ pub(crate) async fn locked_in(
     }
     Ok(session.state().table(oid))
 }
+
+/// Ends the locks of a statement that has changed the catalog step by step. Each step was checked
+/// by the catalog and has taken effect, so the loss of a lock must not fail the statement now.
+pub(crate) async fn release_locks_of_steps(session: &mut SessionState) {
+    if session.schema_changes.is_none() {
+        let version = session.coordinator.cache.current().version();
+        session.transaction.release_locks(version).await;
+    }
+}

@@ -13,6 +13,7 @@ use executor::transaction_control::end_implicit;
 use txn::snapshots::Snapshot;
 
 use crate::change::object_locks::{lock_claims, outdated};
+use crate::change::table_locks::release_locks_of_steps;
 
 /// A session that reads the newest rows whatever its transaction's snapshot, until this is dropped.
 /// A schema change must copy and validate all the rows that there are.
@@ -55,6 +56,9 @@ pub(crate) async fn end_alone(
     };
     if !is_alone {
         return done;
+    }
+    if done.is_ok() {
+        release_locks_of_steps(session).await;
     }
     let ended = end_implicit(session, done.is_ok()).await.map_err(|error| {
         let is_conflict = error.sqlstate == SqlState::SERIALIZATION_FAILURE && is_outdated();

@@ -50,12 +50,7 @@ pub(crate) async fn truncate(
     {
         return delete_all(session, truncate).await;
     }
-    let done = renew(session, truncate).await;
-    if done.is_ok() && session.schema_changes.is_none() {
-        let version = session.coordinator.cache.current().version();
-        session.transaction.release_locks(version).await;
-    }
-    done
+    renew(session, truncate).await
 }
 
 /// Locks the tables. The statement runs again if it names others after the wait.
@@ -77,9 +72,6 @@ async fn renew(session: &mut SessionState, truncate: &Truncate) -> Result<Statem
         let (tables, notices) = truncated_tables(&context, truncate)?;
         // The change stream must have it exactly if it commits.
         let mut notes = notes_of(session, truncate, &tables)?;
-        if !notes.is_empty() {
-            session.begin_schema_changes().await?;
-        }
         let parts: usize = tables.iter().map(|t| 2 + storages(&context.state, t)).sum();
         let mut ids = Ids::take(session, parts).await?;
         let mut changes = Vec::new();

@@ -46,6 +46,10 @@ impl SessionState {
             self.rollback().await;
             return Err(error);
         }
+        if let Err(lost) = self.locks.require_held() {
+            self.rollback().await;
+            return Err(lost);
+        }
         let version = self.coordinator.cache.peek().version();
         self.schema_marks.clear();
         self.new_labels.clear();
@@ -147,7 +151,7 @@ impl SessionState {
     pub async fn roll_back_to_savepoint(&mut self, position: usize) -> Result<(), Report> {
         self.take_over_settings();
         self.transaction.roll_back_to(position).await?;
-        self.locks.roll_back_to(position).await?;
+        self.locks.roll_back_to(position).await;
         self.notifications.roll_back_to(position);
         self.roll_back_schema_to(position).await?;
         self.settings_scope.roll_back_to(position, &mut self.settings);
@@ -223,10 +227,8 @@ impl SessionState {
 
     /// Lets go of the advisory locks of a transaction that has ended.
     pub async fn end_transaction_locks(&mut self) {
-        if !self.transaction.keeps_locks()
-            && let Err(error) = self.locks.end_transaction().await
-        {
-            tracing::warn!(%error, "advisory locks of a transaction stay until the session ends");
+        if !self.transaction.keeps_locks() {
+            self.locks.end_transaction().await;
         }
         self.notices.append(&mut self.locks.take_warnings());
     }

@@ -226,8 +226,7 @@ impl Unsent {
                 return refused(session, &last.targets, refusal);
             }
             (Some(own), None) if own.prepare_participants().is_empty() => {
-                own.abort().await;
-                return Ok(());
+                return own.commit_locks().await;
             }
             (Some(own), None) => (own.commit(version, &mut WriteSet::default(), wait).await?, None),
             (Some(mut own), Some(mut last)) => {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::state::pending::Step;
-use common::error::Report;
-use common::ids::{CatalogVersion, GroupId, TransactionId};
+use common::ids::{CatalogVersion, GroupId, Timestamp, TransactionId};
+use common::simulation::shrunk_time;
 use rpc::beat::beat;
 use rpc::worker_api::{Outcome, PrepareOutcome};
 
@@ -47,7 +47,7 @@ pub async fn tend_schema_changes(
                 None => None,
                 Some(_)
                     if now.saturating_sub(*prepared_since.entry(id).or_insert(now))
-                        < PREPARED_LIMIT =>
+                        < shrunk_time("prepared schema change", 1, PREPARED_LIMIT) =>
                 {
                     None
                 }
@@ -68,19 +68,13 @@ async fn outcome(
     id: TransactionId,
     participants: &[GroupId],
 ) -> Option<Step> {
-    let outcomes = participants
-        .iter()
-        .map(|group| async move { coordinator.leader(*group)?.prepare_outcome_of(id).await });
-    let outcomes: Result<Vec<PrepareOutcome>, Report> =
-        futures::future::join_all(outcomes).await.into_iter().collect();
-    let outcomes = outcomes.ok()?;
+    // The groups remember such a commit for as long as its changes are prepared.
+    let asked = participants.iter().map(|group| coordinator.outcome_at(*group, id, Timestamp::MAX));
+    // One participant that knows is enough, so those that do not answer are left out.
+    let outcomes: Vec<PrepareOutcome> =
+        futures::future::join_all(asked).await.into_iter().flatten().collect();
     let is_lost = |outcome: &PrepareOutcome| {
-        matches!(
-            outcome,
-            PrepareOutcome::Forbidden
-                | PrepareOutcome::Forgotten
-                | PrepareOutcome::Decided(Outcome::Aborted)
-        )
+        matches!(outcome, PrepareOutcome::Forbidden | PrepareOutcome::Decided(Outcome::Aborted))
     };
     let is_committed = |outcome: &PrepareOutcome| {
         matches!(outcome, PrepareOutcome::Decided(Outcome::Committed(_)))
@@ -88,8 +82,8 @@ async fn outcome(
     // Prepares alone decide nothing: a group that is not named here, where a serializable
     // transaction has only read, may have refused its own.
     match (outcomes.iter().any(is_lost), outcomes.iter().any(is_committed)) {
-        (true, _) => Some(Step::Discard),
-        (false, true) => Some(Step::Finish),
+        (_, true) => Some(Step::Finish),
+        (true, false) => Some(Step::Discard),
         (false, false) => None,
     }
 }

@@ -24,7 +24,7 @@ impl Transaction {
     ) -> Result<Option<ChangeResponse>, Report> {
         let (known, leader) = (self.touch(group), self.coordinator.leader(group)?);
         let returned = request.returns_row.then(|| request.lock.clone());
-        commit_phase::begin();
+        self.begin_commit();
         let answer = match leader.change_row(request).await {
             Err(lost) if is_lost_answer(&lost) => {
                 let returned = returned.map(|lock| (lock, deletes));

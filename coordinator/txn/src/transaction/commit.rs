@@ -7,9 +7,12 @@
 //! for locks.
 //!
 //! When an answer is lost, the group is asked what it knows, within limits. After these the outcome
-//! is unknown to this node, and 40003 says so. In a replicated group every commit with an id is in
-//! the log, so the next leader can always determine the outcome; a transaction that it has not
-//! committed fails with a `retryable` 40001, after which a statement by itself is run again.
+//! is unknown to this node, and 40003 says so. So it is if the question comes so late that the
+//! group may have forgotten the commit. In a replicated group every commit with an id is in the
+//! log, so the next leader can determine the outcome; a transaction that it has not committed fails
+//! with a `retryable` 40001, after which a statement by itself is run again.
+//!
+//! A transaction without writes ends in [`super::locks_alone`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,14 +20,15 @@ use std::time::Duration;
 
 use common::error::Report;
 use common::fail_point;
-use common::ids::{CatalogVersion, GroupId, Timestamp};
+use common::ids::{CatalogVersion, GroupId, Timestamp, TransactionId};
+use common::simulation::shrunk_time;
 use common::sqlstate::SqlState;
 use futures::future::join_all;
 use rpc::error::is_lost_answer;
 use rpc::route::LEADER_WAIT;
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, LockWait, Outcome, PartitionWrites, PrepareOutcome,
-    PrepareRequest, PrepareResponse, Validation,
+    CommitRequest, CommitResponse, LockWait, OUTCOMES_PROTOCOL, Outcome, PartitionWrites,
+    PrepareOutcome, PrepareRequest, PrepareResponse, Validation,
 };
 use schema::write_set::{Refusal, WriteSet};
 use telemetry::metrics::METRICS;
@@ -53,6 +57,14 @@ struct CommitPlan {
     is_admitted: bool,
     wait: LockWait,
     reads: Option<BTreeMap<GroupId, Validation>>,
+}
+
+/// What a participant says of a transaction that it has not refused.
+#[derive(Clone, Copy)]
+enum Promise {
+    Prepared(Timestamp),
+    /// The participants have decided it among themselves.
+    Committed(Timestamp),
 }
 
 impl Transaction {
@@ -87,9 +99,8 @@ impl Transaction {
             return Ok(Committed::At(Timestamp(self.id.0)));
         }
         if !self.has_written && writes.is_empty() {
-            // Locks without writes: nothing is to be agreed on.
-            Box::pin(self.abort_now()).await;
-            return Ok(Committed::At(Timestamp(self.id.0)));
+            let at = Timestamp(self.id.0);
+            return Box::pin(self.commit_locks()).await.map(|()| Committed::At(at));
         }
         let is_admitted = self.has_buffered();
         assert!(
@@ -106,37 +117,27 @@ impl Transaction {
             last.writes.keys().all(|group| self.participants.contains_key(group)),
             "every group that a commit writes to is a participant"
         );
-        commit_phase::begin();
-        if self.participants.len() == 1 {
+        self.begin_commit();
+        if self.has_one_phase() {
             self.end_with(last).await
         } else {
             Box::pin(self.end_in_background(last)).await
         }
     }
 
-    /// Ends a transaction that has written nothing; each group lets go of its locks when it knows
-    /// this version of the catalog.
-    pub async fn release(mut self, version: CatalogVersion) {
-        let calls = self.participants.iter().map(|(&group, participant)| {
-            let request = CommitRequest {
-                catalog_version: version,
-                transaction: Some(self.id),
-                writes: Vec::new(),
-                wait: LockWait::FOREVER,
-                is_known: participant.known.get(),
-                validation: None,
-                is_admitted: false,
-                leased: Vec::new(),
-            };
-            let leader = self.coordinator.leader(group);
-            async move { leader?.commit(request).await }
-        });
-        let answers = join_all(calls).await;
-        if answers.iter().all(Result::is_ok) {
-            self.finish();
-        } else {
-            Box::pin(self.abort_now()).await;
-        }
+    /// Has the groups remember its commit until the catalog has made its prepared schema changes.
+    pub(crate) fn precede_schema_changes(&mut self) {
+        self.has_schema_changes = self.coordinator.all_speak(OUTCOMES_PROTOCOL);
+    }
+
+    /// Before the first message that may commit it.
+    pub(super) fn begin_commit(&mut self) {
+        self.commits_since = self.commits_since.max(self.coordinator.passed_timestamp());
+        commit_phase::begin();
+    }
+
+    fn has_one_phase(&self) -> bool {
+        self.participants.len() == 1 && !self.has_schema_changes
     }
 
     /// Commits in a task of its own, which goes on when the caller does not.
@@ -166,7 +167,7 @@ impl Transaction {
     }
 
     async fn end_with(mut self, last: CommitPlan) -> Result<Committed, Report> {
-        let result = if self.participants.len() == 1 {
+        let result = if self.has_one_phase() {
             self.commit_on_one(last).await
         } else {
             Box::pin(self.commit_on_several(last)).await
@@ -247,15 +248,13 @@ impl Transaction {
         group: GroupId,
         lost: &Report,
     ) -> Result<Timestamp, Report> {
-        match self.ask(group, lost).await? {
-            PrepareOutcome::Forgotten => Err(unknown_outcome(group, lost)),
-            outcome => self.prepared_at(group, outcome, lost),
-        }
+        self.ask(group, lost).await.map(|(Promise::Prepared(at) | Promise::Committed(at))| at)
     }
 
     async fn commit_on_several(&self, last: CommitPlan) -> Result<Committed, Report> {
         let CommitPlan { version, mut writes, is_admitted, wait, mut reads } = last;
-        let names: Vec<GroupId> = self.participants.keys().copied().collect();
+        let catalog = self.has_schema_changes.then_some(GroupId::CATALOG);
+        let names: Vec<GroupId> = self.participants.keys().copied().chain(catalog).collect();
         fail_point::reached("coordinator.before_votes");
         let began = self.coordinator.clock.monotonic();
         let calls = self.participants.iter().map(|(&group, participant)| {
@@ -273,27 +272,18 @@ impl Transaction {
             };
             self.prepare(group, request)
         });
-        let mut at = Timestamp::MIN;
-        let (mut refusal, mut failure, mut unknown) = (None, None, None);
+        let mut promises = Vec::new();
         for answer in join_all(calls).await {
             match answer {
-                Ok(Ok(prepared)) => at = at.max(prepared),
-                Ok(Err(refused)) => refusal = Some(refused),
-                Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
-                    unknown = Some(error)
-                }
-                Err(error) => failure = Some(error),
+                Ok(Ok(promise)) => promises.push(Ok(promise)),
+                Ok(Err(refused)) => return Ok(Committed::Refused(refused)),
+                Err(error) => promises.push(Err(error)),
             }
         }
-        // One prepare that is known to be missing for ever decides, whatever the unanswered ones
-        // were.
-        if let Some(refused) = refusal {
-            return Ok(Committed::Refused(refused));
-        }
-        if let Some(error) = failure.or(unknown) {
-            return Err(error);
-        }
-        if self.coordinator.clock.monotonic().saturating_sub(began) > PREPARES_TRUSTED {
+        let is_decided = promises.iter().any(|it| matches!(it, Ok(Promise::Committed(_))));
+        let at = commit_timestamp(promises)?;
+        let trusted = shrunk_time("prepares trusted", 1, PREPARES_TRUSTED);
+        if !is_decided && self.coordinator.clock.monotonic().saturating_sub(began) > trusted {
             self.confirm_prepares().await?;
         }
         fail_point::reached("coordinator.voted");
@@ -305,10 +295,8 @@ impl Transaction {
     /// Makes sure that all prepares still hold.
     async fn confirm_prepares(&self) -> Result<(), Report> {
         let late = &Report::new(SqlState::CONNECTION_FAILURE, "this coordinator was too slow");
-        let asked = self.participants.keys().map(|group| async move {
-            self.prepared_at(*group, self.ask(*group, late).await?, late)
-        });
-        join_all(asked).await.into_iter().try_for_each(|outcome| outcome.map(drop))
+        let asked = self.participants.keys().map(|group| self.ask(*group, late));
+        commit_timestamp(join_all(asked).await).map(drop)
     }
 
     /// Prepares one participant. If the answer is lost, asks it for its prepare outcome.
@@ -316,59 +304,93 @@ impl Transaction {
         &self,
         group: GroupId,
         request: PrepareRequest,
-    ) -> Result<Result<Timestamp, Refusal>, Report> {
+    ) -> Result<Result<Promise, Refusal>, Report> {
         let sent = request.writes.clone();
         let answer = self.coordinator.leader(group)?.prepare(request).await;
         fail_point::reached("coordinator.vote");
         match answer {
-            Ok(PrepareResponse::Prepared(at)) => Ok(Ok(at)),
+            Ok(PrepareResponse::Prepared(at)) => Ok(Ok(Promise::Prepared(at))),
             Ok(PrepareResponse::Refused(outcome)) => {
                 let refused = Refusal::find(&sent, &outcome)?;
                 refused
                     .map(Err)
                     .ok_or_else(|| Report::internal("a worker refused a vote without a reason"))
             }
-            Err(lost) if is_lost_answer(&lost) => {
-                self.prepared_at(group, self.ask(group, &lost).await?, &lost).map(Ok)
-            }
+            Err(lost) if is_lost_answer(&lost) => self.ask(group, &lost).await.map(Ok),
             Err(error) => Err(error),
         }
     }
 
-    /// What a group whose answer was `lost` knows of the transaction; 40003 if it does not answer.
-    async fn ask(&self, group: GroupId, lost: &Report) -> Result<PrepareOutcome, Report> {
+    /// What a group whose answer was `lost` knows of the transaction. The error is 40003 if it does
+    /// not answer or no longer knows, and otherwise says that the transaction will never commit.
+    async fn ask(&self, group: GroupId, lost: &Report) -> Result<Promise, Report> {
         let asking = async {
             loop {
-                if let Ok(leader) = self.coordinator.leader(group)
-                    && let Ok(outcome) = leader.prepare_outcome_of(self.id).await
-                {
-                    return outcome;
+                match self.coordinator.outcome_at(group, self.id, self.commits_since).await {
+                    Ok(outcome) => return outcome,
+                    Err(_) => tokio::time::sleep(ASK_PAUSE).await,
                 }
-                tokio::time::sleep(ASK_PAUSE).await;
             }
         };
         let limit = if self.coordinator.runs_raft(group) { LEADER_WAIT } else { ASK_LIMIT };
-        tokio::time::timeout(limit, asking).await.map_err(|_| unknown_outcome(group, lost))
-    }
-
-    /// The commit timestamp (of several prepares, the group's own), or the error because of which
-    /// the transaction has not committed and never will.
-    fn prepared_at(
-        &self,
-        group: GroupId,
-        outcome: PrepareOutcome,
-        lost: &Report,
-    ) -> Result<Timestamp, Report> {
-        match outcome {
-            PrepareOutcome::Prepared(at) | PrepareOutcome::Decided(Outcome::Committed(at)) => {
-                Ok(at)
+        match tokio::time::timeout(shrunk_time("ask limit", 500, limit), asking).await {
+            Ok(PrepareOutcome::Prepared(at)) => Ok(Promise::Prepared(at)),
+            Ok(PrepareOutcome::Decided(Outcome::Committed(at))) => Ok(Promise::Committed(at)),
+            Ok(PrepareOutcome::Forbidden | PrepareOutcome::Decided(Outcome::Aborted)) => {
+                Err(self.not_committed(group, lost))
             }
-            PrepareOutcome::Forbidden
-            | PrepareOutcome::Forgotten
-            | PrepareOutcome::Decided(Outcome::Aborted) => Err(not_committed(lost)
-                .with(|fields| fields.retryable = self.coordinator.runs_raft(group))),
+            Ok(PrepareOutcome::Forgotten) => Err(unknown_outcome(group, lost).with_detail(format!(
+                "Group {group} no longer remembers whether the transaction has committed: {lost}"
+            ))),
+            Err(_) => Err(unknown_outcome(group, lost)),
         }
     }
+
+    /// A client that hears of a lost connection cannot determine whether it has committed; this one
+    /// has not.
+    pub(super) fn not_committed(&self, group: GroupId, lost: &Report) -> Report {
+        Report::new(
+            SqlState::SERIALIZATION_FAILURE,
+            "could not commit because a worker stopped answering",
+        )
+        .with_detail(lost.to_string())
+        .with_hint("The transaction might succeed if retried.")
+        .with(|fields| fields.retryable = self.coordinator.runs_raft(group))
+    }
+}
+
+impl Coordinator {
+    /// See [`rpc::worker_api::WorkerApi::outcome_since`]. Older groups judge by the id instead.
+    pub(crate) async fn outcome_at(
+        &self,
+        group: GroupId,
+        id: TransactionId,
+        since: Timestamp,
+    ) -> Result<PrepareOutcome, Report> {
+        let leader = self.leader(group)?;
+        if self.all_speak(OUTCOMES_PROTOCOL) {
+            leader.outcome_since(id, since).await
+        } else {
+            leader.prepare_outcome_of(id).await
+        }
+    }
+}
+
+/// What the answers of all participants amount to. One that knows of the commit decides, and so
+/// does one whose prepare is missing for ever, whatever the others have said or forgotten.
+fn commit_timestamp(answers: Vec<Result<Promise, Report>>) -> Result<Timestamp, Report> {
+    let (mut at, mut failure, mut unknown) = (Timestamp::MIN, None, None);
+    for answer in answers {
+        match answer {
+            Ok(Promise::Committed(at)) => return Ok(at),
+            Ok(Promise::Prepared(prepared)) => at = at.max(prepared),
+            Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
+                unknown = Some(error)
+            }
+            Err(error) => failure = Some(error),
+        }
+    }
+    failure.or(unknown).map_or(Ok(at), Err)
 }
 
 /// 40003: whether the transaction committed is not known here.
@@ -377,17 +399,6 @@ pub(super) fn unknown_outcome(group: GroupId, lost: &Report) -> Report {
         .with_detail(format!(
             "Group {group} stopped answering while the transaction committed: {lost}"
         ))
-}
-
-/// A client that hears of a lost connection cannot determine whether it has committed; this one has
-/// not.
-fn not_committed(lost: &Report) -> Report {
-    Report::new(
-        SqlState::SERIALIZATION_FAILURE,
-        "could not commit because a worker stopped answering",
-    )
-    .with_detail(lost.to_string())
-    .with_hint("The transaction might succeed if retried.")
 }
 
 async fn commit_at(

@@ -124,6 +124,30 @@ fn a_block_that_has_lost_its_locks_fails_with_40001_and_leaves_nothing() {
 }
 
 #[test]
+fn a_block_without_rows_fails_with_40001_after_any_change_of_its_leader() {
+    let directory = directory();
+    let mut nodes = cluster(&directory, 3);
+    define(&nodes, "CREATE TABLE locked AS SELECT 0 AS n; CREATE TABLE altered AS SELECT 0 AS n");
+    let group = "SELECT group_id FROM partita.partitions WHERE relation = '$'::regclass";
+    for (table, holding) in [
+        ("locked", "SELECT * FROM locked FOR SHARE"),
+        ("altered", "ALTER TABLE altered ADD CHECK (n = 0)"),
+    ] {
+        let group = run(&mut nodes.client(0), &group.replace('$', table));
+        let node = nodes.leader(group.parse().unwrap());
+        let [mut holder, mut other] = others(node).map(|at| nodes.client(at));
+        run(&mut holder, &format!("BEGIN; {holding}"));
+        // A leader that is asked to stop does not wait for an idle transaction for long.
+        nodes.stop(node);
+        run(&mut other, &format!("UPDATE {table} SET n = n + 1"));
+        assert_eq!(refusal(&mut holder, "COMMIT").code, SERIALIZATION_FAILURE, "{holding}");
+        assert_eq!(run(&mut other, &format!("UPDATE {table} SET n = n + 1 RETURNING n")), "2");
+        nodes.start(node);
+        nodes.await_health();
+    }
+}
+
+#[test]
 fn the_locks_of_a_paused_nodes_session_do_not_keep_others_waiting() {
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
