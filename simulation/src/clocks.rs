@@ -1,8 +1,8 @@
 //! The clock that a node of a replicated cluster reads: its rate is off by up to a tenth, and
 //! wanders a little; its time of day is wrong, and can be set. A synchronized one keeps the
-//! promise of [`OFFSET_MS_MAX`].
+//! promise of [`OFFSET_MS_MAX`]. A separate coordinator's is right, unless it was suspended.
 
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use common::clock::{Clock, SystemClock};
@@ -40,10 +40,44 @@ impl FaultyClock {
         clock
     }
 
+    /// The time of day has stood still for so long.
+    pub(crate) fn fall_behind(&self, time: Duration) {
+        self.origin_micros.fetch_sub(time.as_micros() as i64, Ordering::Relaxed);
+    }
+
     /// Makes the time of day jump, forward or back.
     pub(crate) fn set(&self, random: &RandomSource) {
         let wanted = self.truth.unix_micros() + random.below(self.skew_micros_max).cast_signed();
         self.origin_micros.fetch_add(wanted - self.unix_micros(), Ordering::Relaxed);
+    }
+}
+
+/// The clock of a machine that can be suspended: it does not count the time in between.
+#[derive(Debug)]
+pub(crate) struct SuspendableClock {
+    truth: SystemClock,
+    lost_micros: AtomicU64,
+}
+
+impl SuspendableClock {
+    pub(crate) fn new() -> Self {
+        Self { truth: SystemClock::new(), lost_micros: AtomicU64::new(0) }
+    }
+
+    /// Takes back so much of the time for which its node has been paused.
+    pub(crate) fn lose(&self, time: Duration) {
+        self.lost_micros.fetch_add(time.as_micros() as u64, Ordering::Relaxed);
+    }
+}
+
+impl Clock for SuspendableClock {
+    fn unix_micros(&self) -> i64 {
+        self.truth.unix_micros() - self.lost_micros.load(Ordering::Relaxed).cast_signed()
+    }
+
+    fn monotonic(&self) -> Duration {
+        let lost = Duration::from_micros(self.lost_micros.load(Ordering::Relaxed));
+        self.truth.monotonic().saturating_sub(lost)
     }
 }
 

@@ -20,6 +20,7 @@ use rpc::worker_api::WorkerApi;
 use storage::EngineOptions;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+use txn::advisory_locks::keep_sessions;
 use txn::coordinator::CoordinatorOptions;
 use txn::keep_alive::keep_transactions_alive;
 use txn::schema_changes::tend_schema_changes;
@@ -28,11 +29,12 @@ use txn::snapshots::report_oldest_snapshot;
 use worker::{Environment, Worker};
 
 use crate::catalog_client::{CatalogClient, CatalogFile};
+use crate::clocks::SuspendableClock;
 use crate::disk::{DiskOwner, SimulatedDisk};
 use crate::injected_bugs::InjectedBug;
 use crate::network::{Address, Link, Network, Restart};
 use crate::nodes::{self, Nodes};
-use crate::registry::Registry;
+use crate::registry::{Listener, Registry};
 use crate::worker_client::Directory;
 
 /// How many workers and coordinators there are.
@@ -69,6 +71,8 @@ pub(crate) struct Cluster {
     pub(crate) network: Arc<Network>,
     pub(crate) registry: Arc<Registry>,
     clock: Arc<dyn Clock>,
+    /// Those of the separate coordinators.
+    pub(crate) suspendable: Mutex<BTreeMap<Address, Arc<SuspendableClock>>>,
     pub(crate) catalog_files: [CatalogFile; 2],
     coordinators: Mutex<BTreeMap<Address, (SimulatedNode, Arc<Dispatcher>)>>,
 }
@@ -119,6 +123,7 @@ impl Cluster {
             network,
             registry: Arc::default(),
             clock: Arc::new(SystemClock::new()),
+            suspendable: Mutex::default(),
             catalog_files: Default::default(),
             coordinators: Mutex::default(),
         });
@@ -296,11 +301,10 @@ impl Cluster {
         let catalog = self.catalog_of(link);
         let cache = CatalogCache::start(Arc::clone(&catalog), CancellationToken::new()).await?;
         let directory = self.directory_of(link);
-        self.serve_clients(
-            (address, node),
-            Environment::new(catalog, cache, directory, Arc::clone(&self.clock)),
-        )
-        .map(drop)
+        let clock = Arc::new(SuspendableClock::new());
+        self.suspendable.lock().insert(address, Arc::clone(&clock));
+        self.serve_clients((address, node), Environment::new(catalog, cache, directory, clock))
+            .map(drop)
     }
 
     /// Starts the coordinator of a life.
@@ -312,13 +316,16 @@ impl Cluster {
         let Environment { catalog, cache, directory, clock, .. } = environment;
         let options = CoordinatorOptions {
             name: format!("coordinator-{}", node.0),
-            // Without a port, so that nobody calls it.
-            address: "simulated".to_owned(),
+            address: format!("{address:?}"),
             ..CoordinatorOptions::default()
         };
         let dispatcher = Dispatcher::new(options, catalog, cache, directory, clock)?;
         let coordinator = &dispatcher.coordinator;
+        let (name, api) = (coordinator.options.name.clone(), Arc::clone(coordinator));
+        self.registry
+            .set_coordinator(format!("{address:?}"), Listener { name, address, node, api });
         let stop = CancellationToken::new();
+        common::tasks::spawn("keep_sessions", keep_sessions(Arc::clone(coordinator), stop.clone()));
         common::tasks::spawn(
             "keep_alive",
             keep_transactions_alive(Arc::clone(coordinator), stop.clone()),

@@ -12,7 +12,8 @@ use futures::FutureExt;
 use tokio::runtime::Runtime;
 
 use crate::cluster::{Cluster, Topology};
-use crate::{Arguments, interposed, replicated, scenario};
+use crate::random::FaultProfile;
+use crate::{Arguments, interposed, replicated, scenario, wide};
 
 /// A seed may take this long, in its own time.
 const SEED_LIMIT: Duration = Duration::from_secs(600);
@@ -192,6 +193,7 @@ fn one(
     cluster.network.trace.begin(arguments.trace);
     let done = runtime.block_on(async {
         let run = match cluster.topology {
+            _ if arguments.fault_profile == FaultProfile::Wide => wide::run(cluster).boxed_local(),
             Topology::Unreplicated => scenario::run(cluster, arguments.fault_profile).boxed_local(),
             Topology::Replicated | Topology::Growing | Topology::Regions => {
                 replicated::run(cluster, arguments.fault_profile).boxed_local()

@@ -1,25 +1,31 @@
-//! A host at the other end of the simulated network. A node calls its own host directly, as a
-//! process does.
+//! A host or a coordinator at the other end of the simulated network. A node calls its own
+//! directly, as a process does.
 
 use std::any::Any;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use common::ids::{GroupId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, WorkerId};
 use futures::future::BoxFuture;
 use rpc::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use rpc::catalog_api::UpdateStream;
+use rpc::coordinator_api::{
+    CoordinatorApi, Notified, RemoteCoordinator, SessionEnd, SessionInfo, SessionLock,
+    StatementInfo,
+};
 use rpc::error::RpcError;
 use rpc::host_api::{
     Addressee, CatalogContext, HostApi, LeaderReply, PeerCall, ReplicaMessage, ReplicaStatus,
     Rumour, Transport,
 };
+use rpc::statistics::{Statistics, StatisticsCall};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
 
 use crate::cluster::Cluster;
-use crate::network::{Address, Link};
+use crate::network::{Address, Link, Network};
 use crate::nodes;
+use crate::registry::Registry;
 
 const PREFIX: &str = "node:";
 
@@ -53,6 +59,12 @@ impl Transport for SimulatedTransport {
             cluster: Arc::clone(&self.cluster),
             from: Link { to: Address::Node(number), ..self.from },
         }))
+    }
+
+    fn coordinator(&self, name: &str, address: &str) -> Answer<Arc<dyn RemoteCoordinator>> {
+        let cluster = self.cluster();
+        let (network, registry) = (Arc::clone(&cluster.network), Arc::clone(&cluster.registry));
+        Coordinators { network, registry, from: self.from }.coordinator(name, address)
     }
 
     fn is_local(&self, other: &str) -> bool {
@@ -104,7 +116,8 @@ impl HostApi for SimulatedTransport {
             WorkerCall::Commit { .. } | WorkerCall::ChangeRow { .. } => "commit",
             WorkerCall::Prepare { .. } => "prepare",
             WorkerCall::Decide { .. } => "decide",
-            WorkerCall::PrepareOutcomeOf { .. } => "vote_of",
+            WorkerCall::PrepareOutcomeOf { .. } | WorkerCall::OutcomeSince { .. } => "vote_of",
+            WorkerCall::Advisory { .. } | WorkerCall::AdvisoryUnlock { .. } => "advisory",
             _ => "call",
         };
         self.send(name, move |host| async move { host.call(to, call).await }).await
@@ -172,5 +185,129 @@ impl SimulatedTransport {
                 .nodes
                 .violate(format!("{holders:?} hold the lease of group {group} at once"));
         }
+    }
+}
+
+/// The coordinators as one life sees them.
+#[derive(Clone)]
+pub(crate) struct Coordinators {
+    pub(crate) network: Arc<Network>,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) from: Link,
+}
+
+impl std::fmt::Debug for Coordinators {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.from.fmt(f)
+    }
+}
+
+impl Transport for Coordinators {
+    fn host(&self, _: &str) -> Answer<Arc<dyn HostApi>> {
+        Err(RpcError::NotServed("member of a cluster").into())
+    }
+
+    fn coordinator(&self, name: &str, address: &str) -> Answer<Arc<dyn RemoteCoordinator>> {
+        let listener = self.registry.coordinator(address);
+        let to = listener.ok_or(RpcError::NotServed("coordinator"))?.address;
+        Ok(Arc::new(CoordinatorClient {
+            over: Self { from: Link { to, ..self.from }, ..self.clone() },
+            name: name.to_owned(),
+            address: address.to_owned(),
+        }))
+    }
+
+    fn is_local(&self, _: &str) -> bool {
+        false
+    }
+}
+
+#[derive(Clone, Debug)]
+struct CoordinatorClient {
+    over: Coordinators,
+    name: String,
+    address: String,
+}
+
+impl CoordinatorClient {
+    /// The coordinator that is meant, while it lives.
+    fn living(&self) -> Option<Arc<dyn CoordinatorApi>> {
+        let listener = self.over.registry.coordinator(&self.address)?;
+        let is_meant = listener.name == self.name && !self.over.network.is_dead(listener.node);
+        is_meant.then_some(listener.api)
+    }
+
+    fn send<T, W>(
+        &self,
+        work: impl FnOnce(Arc<dyn CoordinatorApi>) -> W + Send + 'static,
+    ) -> BoxFuture<'static, Answer<T>>
+    where
+        T: Send + 'static,
+        W: Future<Output = Answer<T>> + Send + 'static,
+    {
+        let (this, network, link) = (self.clone(), Arc::clone(&self.over.network), self.over.from);
+        let carried_out = move || async move {
+            let coordinator = this.living().ok_or(RpcError::NotServed("coordinator"))?;
+            work(coordinator).await
+        };
+        Box::pin(async move {
+            if link.to == link.from {
+                carried_out().await
+            } else {
+                network.call(link, "coordinator", carried_out).await
+            }
+        })
+    }
+}
+
+#[async_trait]
+impl CoordinatorApi for CoordinatorClient {
+    async fn sessions(&self) -> Answer<Vec<SessionInfo>> {
+        self.send(|it| async move { it.sessions().await }).await
+    }
+
+    async fn sessions_at(&self, version: CatalogVersion) -> Answer<Vec<SessionInfo>> {
+        self.send(move |it| async move { it.sessions_at(version).await }).await
+    }
+
+    async fn notify(&self, from: String, notified: Vec<Notified>) -> Answer<()> {
+        self.send(move |it| async move { it.notify(from, notified).await }).await
+    }
+
+    async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool> {
+        self.send(move |it| async move { it.end_session(pid, end).await }).await
+    }
+
+    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
+        self.send(|it| async move { it.advisory_locks().await }).await
+    }
+
+    async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
+        self.send(move |it| async move { it.cancel(pid, secret).await }).await
+    }
+
+    async fn statements(&self) -> Answer<Vec<StatementInfo>> {
+        self.send(|it| async move { it.statements().await }).await
+    }
+
+    async fn statistics(&self, call: StatisticsCall) -> Answer<Statistics> {
+        self.send(move |it| async move { it.statistics(call).await }).await
+    }
+}
+
+#[async_trait]
+impl RemoteCoordinator for CoordinatorClient {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn address(&self) -> &str {
+        &self.address
+    }
+
+    async fn is_gone(&self) -> bool {
+        let Coordinators { network, from: link, .. } = &self.over;
+        let is_cut = network.is_cut(link.from, link.to) || network.is_cut(link.to, link.from);
+        !is_cut && self.living().is_none()
     }
 }

@@ -54,4 +54,10 @@ pub(crate) enum InjectedBug {
     StreamWeightVaries,
     /// The maintenance of a view does not notice that another has applied the same changes.
     ViewProgressUnchecked,
+    /// A transaction that has written no rows commits whether or not it still has its locks.
+    LocksUnconfirmed,
+    /// A group reports a commit that it has forgotten as an abort.
+    ForgottenAborts,
+    /// A coordinator reports which sessions live, but not which advisory locks they hold.
+    AdvisoryLocksUnreported,
 }

@@ -11,7 +11,7 @@
 //! read in the middle of a commit. [`injected_bugs`] show that the simulation finds bugs.
 //! [`replicated`] runs the same clients against nodes that replicate by Raft. In both, [`moves`]
 //! moves, splits and merges partitions, and [`streams`] checks the change stream and views.
-//! [`traffic`] counts the messages of a large cluster.
+//! [`wide`] adds schema changes, locks, backups, long faults and shrunk limits.
 //!
 //! It is a crate of its own, above all others, because it needs the insides of all kinds of nodes
 //! at once (`tests` sees only the finished binary), and because it is the one crate that replaces
@@ -47,7 +47,7 @@ mod scenario;
 mod session;
 mod streams;
 mod trace;
-mod traffic;
+mod wide;
 mod worker_client;
 mod workload;
 
@@ -61,6 +61,7 @@ use crate::cluster::{Cluster, Topology};
 use crate::injected_bugs::InjectedBug;
 use crate::network::{Hooks, Network};
 use crate::random::{FaultProfile, RandomSource};
+use crate::replicated::traffic;
 use crate::session::Connection;
 use crate::trace::Trace;
 

@@ -11,7 +11,9 @@ use std::task::Waker;
 use std::time::Duration;
 
 use common::error::Report;
-use common::simulation::{InjectedBug as NodeBug, SimulatedNode, Simulation, as_node};
+use common::simulation::{
+    InjectedBug as NodeBug, SimulatedNode, Simulation, as_node, current_node,
+};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
@@ -29,6 +31,8 @@ use crate::trace::Trace;
 
 /// Until a caller learns that a connection has broken, at most.
 const BROKEN_MS_MAX: u64 = 4_000;
+/// The same for a commit or prepare that stalls.
+const STALLED_MS_MAX: u64 = 25_000;
 /// How long a node that died stays away, at most.
 const AWAY_MS_MAX: u64 = 6_000;
 const REPLICATED_AWAY_MS_MAX: u64 = 2_500;
@@ -76,6 +80,8 @@ struct Nodes {
     cut: BTreeSet<(Address, Address)>,
     /// Paused nodes, and their tasks that want to run.
     paused: BTreeMap<SimulatedNode, Vec<Waker>>,
+    /// For how long the next work on a node's disk hangs.
+    hung: BTreeMap<SimulatedNode, Duration>,
     /// The rates of clocks that are not true.
     rates: BTreeMap<SimulatedNode, f64>,
     /// Those whose disk has failed to sync.
@@ -90,6 +96,8 @@ pub(crate) struct Network {
     pub(crate) trace: Trace,
     pub(crate) observer: Observer,
     bug: Mutex<Option<InjectedBug>>,
+    /// In a seed that shrinks the nodes' limits: those that were asked for so far.
+    limits: Mutex<Option<BTreeMap<&'static str, u64>>>,
     nodes: Mutex<Nodes>,
     restarts: mpsc::UnboundedSender<Restart>,
 }
@@ -131,6 +139,7 @@ impl Network {
                 trace,
                 observer: Observer::default(),
                 bug: Mutex::default(),
+                limits: Mutex::default(),
                 nodes: Mutex::default(),
                 restarts,
             }),
@@ -145,6 +154,11 @@ impl Network {
 
     pub(crate) fn set_bug(&self, bug: Option<InjectedBug>) {
         *self.bug.lock() = bug;
+    }
+
+    /// From now on, each limit that a node asks for may be lower than usual.
+    pub(crate) fn shrink_limits(&self) {
+        *self.limits.lock() = Some(BTreeMap::new());
     }
 
     /// Begins a life.
@@ -239,11 +253,13 @@ impl Network {
     /// Restores all links and resumes all paused nodes.
     pub(crate) fn heal(&self) {
         self.nodes.lock().cut.clear();
+        self.nodes.lock().hung.clear();
         let paused = std::mem::take(&mut self.nodes.lock().paused);
         paused.into_values().flatten().for_each(Waker::wake);
     }
 
-    fn is_cut(&self, from: Address, to: Address) -> bool {
+    /// Whether messages from one address do not reach the other.
+    pub(crate) fn is_cut(&self, from: Address, to: Address) -> bool {
         self.nodes.lock().cut.contains(&(from, to))
     }
 
@@ -253,6 +269,24 @@ impl Network {
         if let Some(node) = self.at(address) {
             self.nodes.lock().paused.entry(node).or_default();
         }
+    }
+
+    /// Whether a life is paused.
+    pub(crate) fn is_paused(&self, node: SimulatedNode) -> bool {
+        self.nodes.lock().paused.contains_key(&node)
+    }
+
+    /// Ends the pause of one life.
+    pub(crate) fn resume(&self, node: SimulatedNode) {
+        self.trace.note("resumes", [u64::from(node.0), 0, 0], || format!("{node:?}"));
+        let tasks = self.nodes.lock().paused.remove(&node);
+        tasks.into_iter().flatten().for_each(Waker::wake);
+    }
+
+    /// Makes the next work on a node's disk take so long, while all other work goes on.
+    pub(crate) fn hang(&self, node: SimulatedNode, time: Duration) {
+        self.trace.note("hangs", [u64::from(node.0), 0, 0], || format!("{node:?} for {time:?}"));
+        self.nodes.lock().hung.insert(node, time);
     }
 
     /// Sets how many seconds the clock of a life counts in a true one.
@@ -337,16 +371,24 @@ impl Network {
         let (random, fault_rates) = (&self.random, self.random.fault_rates());
         let is_cut = self.is_cut(link.from, link.to);
         let (there, back) = if name == "call_catalog" { fault_rates.catalog_ms } else { (0, 0) };
+        let is_stalled =
+            matches!(name, "commit" | "prepare") && random.permille(fault_rates.stalled_permille);
+        let is_dropped =
+            name.starts_with("advisory") && random.permille(fault_rates.lost_advisory_permille);
         CallFaults {
             request: random.delay() + Duration::from_millis(there),
-            is_request_lost: is_cut || random.permille(fault_rates.lost_permille),
+            is_request_lost: is_cut || is_dropped || random.permille(fault_rates.lost_permille),
             answer: if name == "prepare" && random.permille(fault_rates.slow_prepare_permille) {
                 random.millis(fault_rates.slow_ms_max)
             } else {
                 random.delay() + Duration::from_millis(back)
             },
-            is_answer_lost: random.permille(fault_rates.lost_permille),
-            broken: random.millis(if random.permille(500) { 20 } else { BROKEN_MS_MAX }),
+            is_answer_lost: is_stalled || random.permille(fault_rates.lost_permille),
+            broken: random.millis(match random.permille(500) {
+                _ if is_stalled => STALLED_MS_MAX,
+                true => 20,
+                false => BROKEN_MS_MAX,
+            }),
             is_cancel_heard: !is_cut && !random.permille(fault_rates.lost_permille * 10),
         }
     }
@@ -485,7 +527,10 @@ impl Simulation for Hooks {
 
     fn blocking_time(&self) -> Duration {
         let rates = self.0.random.fault_rates();
-        Duration::from_millis(rates.sync_ms) + self.0.random.millis(rates.disk_ms_max)
+        let hung = current_node().and_then(|node| self.0.nodes.lock().hung.remove(&node));
+        Duration::from_millis(rates.sync_ms)
+            + self.0.random.millis(rates.disk_ms_max)
+            + hung.unwrap_or_default()
     }
 
     fn preempted(&self) {
@@ -501,6 +546,9 @@ impl Simulation for Hooks {
             NodeBug::LeaderServesEarly => InjectedBug::LeaderServesEarly,
             NodeBug::VotesAfterRestart => InjectedBug::VotesAfterRestart,
             NodeBug::CommitWaitSkipped => InjectedBug::CommitWaitSkipped,
+            NodeBug::LocksUnconfirmed => InjectedBug::LocksUnconfirmed,
+            NodeBug::ForgottenAborts => InjectedBug::ForgottenAborts,
+            NodeBug::AdvisoryLocksUnreported => InjectedBug::AdvisoryLocksUnreported,
         };
         self.0.bug() == Some(injected)
     }
@@ -511,5 +559,17 @@ impl Simulation for Hooks {
 
     fn clock_rate(&self, node: SimulatedNode) -> f64 {
         self.0.nodes.lock().rates.get(&node).copied().unwrap_or(1.0)
+    }
+
+    fn limit(&self, name: &'static str, least: u64, usual: u64) -> u64 {
+        let (mut limits, random) = (self.0.limits.lock(), &self.0.random);
+        let Some(limits) = limits.as_mut() else { return usual };
+        *limits.entry(name).or_insert_with(|| {
+            // Half of the choices are near the least value, which a uniform one would rarely be.
+            let most = *random.pick(&[least, 4 * least, usual, u64::MAX]);
+            let chosen = usual.min(least + random.below(most - least));
+            self.0.trace.note("limit", [chosen, 0, 0], || format!("{name}: {chosen}"));
+            chosen
+        })
     }
 }

@@ -23,6 +23,10 @@ pub(crate) struct FaultRates {
     pub(crate) slow_ms_max: u64,
     /// Prepare outcomes that take so long to arrive.
     pub(crate) slow_prepare_permille: u32,
+    /// Commits and prepares whose answer is lost, and whose caller learns that only much later.
+    pub(crate) stalled_permille: u32,
+    /// Requests about advisory locks that do not arrive.
+    pub(crate) lost_advisory_permille: u32,
     /// Requests and answers, each, that do not arrive.
     pub(crate) lost_permille: u32,
     /// Steps (an arriving request, a leaving answer) at which the called or the calling node dies.
@@ -68,6 +72,9 @@ pub(crate) enum FaultProfile {
     /// As `failovers`, and the catalog is far away in one direction, so that bounds on its clock
     /// are wide.
     Clocks,
+    /// Long pauses and cuts, stopped clocks, hung files and shrunk limits, beside schema changes,
+    /// transactions that only lock, advisory locks and a backup.
+    Wide,
 }
 
 impl FaultProfile {
@@ -145,6 +152,14 @@ impl RandomSource {
                 delay_ms_max: any.delay_ms_max,
                 ..FaultRates::default()
             },
+            FaultProfile::Wide => FaultRates {
+                stalled_permille: *self.pick(&[0, 50, 150]),
+                lost_advisory_permille: *self.pick(&[0, 150]),
+                crash_per_million: 0,
+                disk_death_per_million: 0,
+                sync_error_per_million: 0,
+                ..*self.pick(&[any, good])
+            },
             FaultProfile::FailingSyncs => FaultRates { sync_error_per_million: 50_000, ..any },
             FaultProfile::Vanishing => FaultRates {
                 slow_permille: 10,
@@ -167,6 +182,8 @@ impl RandomSource {
             distance_ms: 0,
             sync_ms: 0,
             catalog_ms: (0, 0),
+            stalled_permille: 0,
+            lost_advisory_permille: 0,
             delay_ms_max: one_of(&[0, 1, 3, 10, 40]),
             slow_permille: small(&[0, 0, 5, 30]),
             slow_prepare_permille: small(&[0, 0, 100]),

@@ -6,13 +6,26 @@ use std::sync::Arc;
 
 use catalog::service::CatalogService;
 use common::ids::{GroupId, TransactionId};
+use common::simulation::SimulatedNode;
 use parking_lot::Mutex;
+use rpc::coordinator_api::CoordinatorApi;
 use rpc::worker_api::WorkerApi;
 
 use crate::network::Address;
 
+/// The last coordinator at an address; its life may have ended.
+#[derive(Clone)]
+pub(crate) struct Listener {
+    pub(crate) name: String,
+    pub(crate) address: Address,
+    pub(crate) node: SimulatedNode,
+    pub(crate) api: Arc<dyn CoordinatorApi>,
+}
+
 #[derive(Default)]
 struct State {
+    /// By the address that the catalog has of them.
+    coordinators: BTreeMap<String, Listener>,
     /// The [`CatalogService`]. With its own type, the compiler would prove for each method of the
     /// clients that the whole catalog is `Sync`.
     catalog: Option<Arc<dyn Any + Send + Sync>>,
@@ -32,6 +45,16 @@ impl Registry {
 
     pub(crate) fn set_catalog(&self, catalog: Option<Arc<CatalogService>>) {
         self.0.lock().catalog = catalog.map(|catalog| catalog as _);
+    }
+
+    pub(crate) fn coordinator(&self, address: &str) -> Option<Listener> {
+        self.0.lock().coordinators.get(address).cloned()
+    }
+
+    pub(crate) fn set_coordinator(&self, address: String, listener: Listener) {
+        let replaced = self.0.lock().coordinators.insert(address, listener);
+        // Its end is not to be met with the registry locked.
+        drop(replaced);
     }
 
     pub(crate) fn worker(&self, address: Address) -> Option<Arc<dyn WorkerApi>> {

@@ -8,6 +8,7 @@
 //! | [`latency`] | leaders stay, and are replaced in time, on slow networks and disks |
 //! | [`regions`] | placed rows stay in their region, and outlast the loss of one if they are to |
 //! | [`copies`] | at the end, all replicas of a group are the same |
+//! | [`traffic`] | instead of a seed, counts the messages of a large cluster |
 //!
 //! Heartbeats make idle time expensive, so the end of a seed waits for conditions, and not for a
 //! fixed time.
@@ -17,6 +18,7 @@ mod latency;
 mod nemesis;
 pub(crate) mod regions;
 pub(crate) mod relations;
+pub(crate) mod traffic;
 
 use crate::nodes;
 use crate::streams::Streams;
@@ -142,7 +144,7 @@ async fn seed(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Result<See
         eventually(async || relations.check().await).await?;
     }
     Streams::check(streams).await?;
-    eventually(async || copies::are_level(cluster)).await?.compare()?;
+    compare_copies(cluster).await?;
     Ok(SeedSummary { transactions: history.committed() })
 }
 
@@ -152,8 +154,13 @@ pub(crate) async fn grow(cluster: &Arc<Cluster>) -> Result<(), String> {
     eventually(async || copies::are_placed(cluster)).await
 }
 
+/// Waits until every group has its replicas, and compares them.
+pub(crate) async fn compare_copies(cluster: &Cluster) -> Result<(), String> {
+    eventually(async || copies::are_level(cluster)).await?.compare()
+}
+
 /// The first success of a check, or its last error.
-async fn eventually<T>(check: impl AsyncFn() -> Result<T, String>) -> Result<T, String> {
+pub(crate) async fn eventually<T>(check: impl AsyncFn() -> Result<T, String>) -> Result<T, String> {
     let deadline = Instant::now() + SETTLE_LIMIT;
     loop {
         match check().await {

@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use common::ids::{
     CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId,
 };
-use rpc::directory::WorkerDirectory;
+use rpc::advisory_api::{AdvisoryReply, AdvisoryRequest};
+use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::error::RpcError;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use rpc::locks::{AdvisoryKey, EndOfWait, HeldLock, LockMode, LockWait, LockWaiter, WaitTicket};
@@ -23,6 +24,7 @@ use rpc::worker_api::{
     WriteResponse,
 };
 
+use crate::host_client::Coordinators;
 use crate::injected_bugs::InjectedBug;
 use crate::network::{Link, Network};
 use crate::registry::Registry;
@@ -48,6 +50,11 @@ impl WorkerDirectory for Directory {
 
     fn is_local(&self, _: GroupId) -> bool {
         false
+    }
+
+    fn coordinators(&self) -> CoordinatorDirectory {
+        let (network, registry) = (Arc::clone(&self.network), Arc::clone(&self.registry));
+        CoordinatorDirectory::over(Arc::new(Coordinators { network, registry, from: self.from }))
     }
 }
 
@@ -141,6 +148,10 @@ impl WorkerApi for Client {
 
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {
         self.call("lock_table", move |worker| async move { worker.lock_table(request).await }).await
+    }
+
+    async fn advisory(&self, request: AdvisoryRequest) -> Answer<AdvisoryReply> {
+        self.call("advisory", |worker| async move { worker.advisory(request).await }).await
     }
 
     async fn advisory_lock(
@@ -264,9 +275,17 @@ impl WorkerApi for Client {
     }
 
     async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome> {
+        self.outcome_since(transaction, Timestamp(transaction.0)).await
+    }
+
+    async fn outcome_since(
+        &self,
+        transaction: TransactionId,
+        since: Timestamp,
+    ) -> Answer<PrepareOutcome> {
         let answer =
             self.call("vote_of", move |worker| async move {
-                worker.prepare_outcome_of(transaction).await
+                worker.outcome_since(transaction, since).await
             })
             .await?;
         Ok(if self.has(InjectedBug::VoteDenied) { PrepareOutcome::Forbidden } else { answer })

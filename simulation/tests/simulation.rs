@@ -81,6 +81,27 @@ fn a_view_that_counts_a_change_twice_is_found() {
 }
 
 #[test]
+fn locks_and_outcomes_outlast_long_faults() {
+    passes("--seeds 1000 --seconds 15 --climate wide");
+    passes("--seeds 1000 --seconds 15 --climate wide --cluster replicated");
+}
+
+#[test]
+fn a_commit_without_its_locks_is_found() {
+    finds_in("unreplicated", "locks-unconfirmed", "wide", &["without its lock", "a row beside"]);
+}
+
+#[test]
+fn a_forgotten_commit_that_counts_as_an_abort_is_found() {
+    finds_in("unreplicated", "forgotten-aborts", "wide", &["was reported as"]);
+}
+
+#[test]
+fn advisory_locks_that_are_not_reported_are_found() {
+    finds_in("unreplicated", "advisory-locks-unreported", "wide", &["the advisory lock"]);
+}
+
+#[test]
 fn a_seed_is_the_same_each_time() {
     passes("--seeds 10 --twice");
 }
