@@ -24,6 +24,7 @@ use common::user_types::{Lookup, LookupLog};
 use compiler::bound::BoundStatement;
 use executor::prepared::{Binding, Prepared};
 use executor::session::SessionState;
+use executor::volatility::{depends_on_moment, inlines_a_moment, names_a_moment};
 use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
 use schema::target_table::check_parameters;
@@ -204,7 +205,7 @@ impl StatementCache {
             Arc::new(Binding::new(session, &view, statement, key.declared.clone(), Some(&log))?);
         if let Some(cached) =
             Cached::new(session, &view, &log, Some(&binding), Arc::clone(&binding))
-                .filter(|_| !names_a_moment(text))
+                .filter(|_| !depends_on_moment(text, &binding.bound, view.state()))
         {
             self.0.lock().by_key.insert(key, cached);
         }
@@ -304,6 +305,7 @@ fn bind_parameterised(
     // not.
     let serves = binding.bound.parameters.iter().all(|ty| ty.scalar != Scalar::Interval)
         && binding.denied.is_none()
+        && !inlines_a_moment(&binding.bound, view.state())
         && statement.notices.is_empty()
         && binding.bound.parameters.len() == key.declared.len()
         && (binding.is_by_key() || looks_up());
@@ -355,21 +357,4 @@ fn is_definition(statement: &ParsedStatement) -> bool {
             | S::Database(_)
             | S::Routine(_)
     )
-}
-
-/// Whether a text may hold a constant such as `'now'`, which is another one each time that the
-/// statement is bound.
-fn names_a_moment(text: &str) -> bool {
-    const MOMENTS: [&str; 4] = ["now", "today", "tomorrow", "yesterday"];
-    let text = text.to_ascii_lowercase();
-    let is_part = |c: char| c.is_alphanumeric() || c == '_';
-    MOMENTS.iter().any(|moment| {
-        text.match_indices(moment).any(|(at, _)| {
-            let after = &text[at + moment.len()..];
-            // `now()` is a function.
-            !text[..at].ends_with(is_part)
-                && !after.starts_with(is_part)
-                && !after.trim_start().starts_with('(')
-        })
-    })
 }

@@ -3,11 +3,13 @@
 //!
 //! Whatever grows with the data holds a reservation in one pool (`pool`). DataFusion's operators
 //! reserve by themselves; other code uses a [`Reservation`]. What is refused either spills
-//! ([`Spool`], [`SpillFile`], and DataFusion's sorts and aggregates) or fails with 53200. Batches
-//! on their way between operators are not reserved: they are kept small instead (`batch_limits`).
+//! ([`Spool`], [`KeptRows`], [`SpillFile`], and DataFusion's sorts and aggregates) or fails with
+//! 53200. Batches on their way between operators are not reserved: they are kept small instead
+//! (`batch_limits`).
 
 pub mod batch_sizes;
 mod graphs;
+mod kept_rows;
 mod pool;
 mod spill;
 
@@ -29,6 +31,7 @@ use datafusion::prelude::SessionConfig;
 
 use crate::errors::{io_report, report};
 pub use graphs::GraphMemory;
+pub use kept_rows::KeptRows;
 use pool::StatementPool;
 pub(crate) use pool::watching_growth;
 pub(crate) use spill::Spools;

@@ -202,7 +202,7 @@ async fn run(
     let origin = if insert.is_some() { origin } else { Origin::Nested };
     let is_own = session.statement.attempt.owns_block;
     let result = execute_in(session, prepared, parameters, origin, is_own).await?;
-    scope.end(session)?;
+    let _snapshot = scope.end_before_triggers(session)?;
     if let Some(target) = insert.and_then(PointPlan::target) {
         if foreign_keys::new_row::check(session, prepared, target).await? {
             return Ok(result);

@@ -13,7 +13,7 @@
 //! - [`hosts`]: the traits through which this crate calls the crates above it. [`routine_calls`]:
 //!   calls of user-defined functions from plans.
 //!   [`inner_queries`]: queries that the server runs for itself.
-//! - [`read_only`], `redaction`, `stale_map`, [`transcoder`] and `volatility`: one rule or
+//! - [`read_only`], `redaction`, `stale_map`, [`transcoder`] and [`volatility`]: one rule or
 //!   conversion each.
 //!
 //! Statements, constraints and triggers call each other, and the session holds prepared statements,
@@ -54,5 +54,5 @@ pub mod transaction_control;
 pub mod transcoder;
 pub mod triggers;
 pub mod usage;
-mod volatility;
+pub mod volatility;
 mod write;

@@ -1,4 +1,5 @@
-//! Read-only transactions, which refuse everything that would change what others see.
+//! Read-only transactions, which refuse everything that would change what others see, and functions
+//! that are not volatile, which refuse everything but queries.
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -9,6 +10,7 @@ use syntax::statement::role::RoleStatement;
 use syntax::statement::statistics::StatisticsStatement;
 use syntax::statement::trigger::TriggerStatement;
 
+use crate::prepared::Prepared;
 use crate::session::{SessionState, temporary_tables};
 
 /// 25006 for a statement that a read-only transaction must not run.
@@ -26,6 +28,30 @@ pub fn check(session: &SessionState, bound: &Bound) -> Result<(), Report> {
     writing_command(&bound.statement)
         .or_else(|| locking_command(bound))
         .map_or(Ok(()), |command| Err(refused(&command)))
+}
+
+/// 0A000 for a statement that the running function must not run, because it is STABLE or IMMUTABLE.
+pub fn check_in_function(session: &SessionState, prepared: &Prepared) -> Result<(), Report> {
+    if !session.calls.snapshot.upgrade().is_some_and(|snapshot| snapshot.is_of_function) {
+        return Ok(());
+    }
+    let bound = &prepared.bound;
+    let command = match &bound.statement {
+        BoundStatement::Query { .. } | BoundStatement::Cursor(_) | BoundStatement::Empty => {
+            locking_command(bound)
+        }
+        BoundStatement::Parts(parts) => writing_command(&parts.main).or(Some("SELECT".into())),
+        BoundStatement::Explain { .. } => Some("EXPLAIN".into()),
+        _ if matches!(*prepared.statement.tree, Statement::Lock(_)) => Some("LOCK TABLE".into()),
+        other => writing_command(other).or_else(|| {
+            let mut words = prepared.statement.text().split(|c: char| !c.is_ascii_alphabetic());
+            Some(words.find(|word| !word.is_empty()).unwrap_or_default().to_ascii_uppercase())
+        }),
+    };
+    command.map_or(Ok(()), |command| {
+        let message = format!("{command} is not allowed in a non-volatile function");
+        Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+    })
 }
 
 /// What a read-only transaction answers to a command, or to a function, that writes.

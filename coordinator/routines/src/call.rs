@@ -192,6 +192,7 @@ async fn run_body(
         Interpreter::new(session, Arc::clone(&ready.instance), given, is_outermost);
     interpreter.result = result;
     interpreter.outputs = outputs(&ready.routine);
+    interpreter.is_sql = ready.statements.is_some();
     match &ready.statements {
         Some(statements) => Box::pin(interpreter.sql_function(&ready.routine, statements)).await,
         None => {

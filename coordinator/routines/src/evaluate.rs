@@ -9,7 +9,9 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use compiler::bound::{BoundCall, BoundStatement, OutputColumn};
 use executor::prepared::Prepared;
+use executor::read_only::check_in_function;
 use executor::result::{RowReader, RowsTag, StatementResult};
+use executor::volatility::depends_on_moment;
 use plpgsql::tree::{Fragment, Part, Query, Target};
 use syntax::ast;
 use syntax::ast::{Kind, Literal};
@@ -135,11 +137,16 @@ impl Interpreter<'_> {
             None => {
                 let bound = self.bind(text, fragment).map_err(in_sql)?;
                 let bound = Arc::new(self.limited(bound, fragment, rows).map_err(in_sql)?);
-                self.instance.keep(fragment.id, &bound);
+                if !self.is_sql
+                    || !depends_on_moment(text, &bound.prepared.bound, bound.prepared.view.state())
+                {
+                    self.instance.keep(fragment.id, &bound);
+                }
                 bound
             }
         };
         refuse_transaction_commands(&bound.prepared.statement)?;
+        check_in_function(self.session, &bound.prepared).map_err(in_sql)?;
         let outputs = match &bound.prepared.bound.statement {
             BoundStatement::Call(call) if !call.columns.is_empty() => {
                 Some(self.output_targets(&bound.prepared, call, fragment)?)
@@ -249,6 +256,7 @@ impl Interpreter<'_> {
                 let message = format!("there is no parameter ${}", values.len() + 1);
                 return Err(in_sql(Report::new(SqlState::UNDEFINED_PARAMETER, message)));
             }
+            check_in_function(self.session, &prepared).map_err(in_sql)?;
             self.session.pace(&prepared, self.pace.filter(|_| statements.len() == 1));
             let result = self.session.execute_in_routine(&prepared, values.clone()).await;
             last = Some(outcome_of(result.map_err(in_sql)?)?);

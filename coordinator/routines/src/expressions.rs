@@ -13,6 +13,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use compiler::bound::BoundStatement;
 use datafusion::config::ConfigOptions;
+use executor::read_only::check_in_function;
 use executor::routine_calls::expression::{Expression, session_config};
 use functions::typed_expr::{DecimalForm, TypedExpr};
 use futures::future::BoxFuture;
@@ -157,6 +158,7 @@ impl Interpreter<'_> {
     }
 
     async fn by_query(&mut self, bound: &Bound, fragment: &Fragment) -> Result<Datum, Report> {
+        check_in_function(self.session, &bound.prepared)?;
         let parameters = self.parameters(&bound.uses)?;
         let result = self.session.execute_in_routine(&bound.prepared, parameters).await;
         let outcome = outcome_of(result?)?;

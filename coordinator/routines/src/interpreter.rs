@@ -53,6 +53,8 @@ pub(crate) struct Interpreter<'s> {
     pub(super) row_count: u64,
     /// Whether COMMIT and ROLLBACK are allowed.
     pub(super) is_outermost: bool,
+    /// Whether the program is a function in SQL, whose constants are read again for each call.
+    pub(super) is_sql: bool,
     /// The number of enclosing blocks with exception handlers.
     pub(super) subtransactions: usize,
     /// Whether the error being propagated already has its context.
@@ -94,6 +96,7 @@ impl<'s> Interpreter<'s> {
             line: 0,
             row_count: 0,
             is_outermost,
+            is_sql: false,
             subtransactions: 0,
             is_located: false,
             result: Scalar::Void.into(),

@@ -20,6 +20,8 @@ pub(crate) const HASH_ROW: f64 = 0.3;
 pub(crate) const GROUP: f64 = 1.0;
 /// A correlated subquery or an outer join for one row, while it has no plan yet.
 pub(crate) const SUBQUERY: f64 = 5.0;
+/// A read of a shared query, with which a plan cannot run over single values.
+pub(crate) const SHARED_SCAN: f64 = 15.0;
 
 /// Planning and starting the batch executor, and each of its scans.
 pub(crate) const BATCH_SETUP: f64 = 500.0;

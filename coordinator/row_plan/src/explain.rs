@@ -255,6 +255,7 @@ impl Explainer<'_> {
                 [self.tree(&recursion.start.body), self.tree(&recursion.step.body)],
             ),
             Step::Values { .. } => Node::new("Values Scan", None),
+            Step::Shared(scan) => Node::new("Materialize", [self.tree(&scan.rows.body)]),
             Step::Given { .. } => Node::new("CTE Scan", None),
             Step::Read(read) => self.read(stage, read),
             Step::System(read) => self.system(read),

@@ -6,12 +6,14 @@
 //! | `constants` | constant folding, and the branches that parameters decide |
 //! | `subqueries` | slots for subqueries and for calls that are computed once |
 //! | `conditions` | predicate pushdown and semi joins |
+//! | `shared` | queries that run once for all their readers, and when each gets a copy instead |
 //! | `extremes` | `min` and `max` by an index |
 //! | `unions` | full joins and grouping sets as unions |
 
 mod conditions;
 mod constants;
 mod extremes;
+mod shared;
 mod subqueries;
 mod unions;
 
@@ -29,8 +31,18 @@ use logical::parts::PartMut;
 use logical::relation::{Block, Item, Query, Relation, SystemItem, TableItem, with_stack};
 use logical::slots::{Slot, SlotName, SlotSet, not_covered};
 
+use self::shared::Inlining;
 use crate::access::estimate::Estimator;
 use crate::symbols::Symbols;
+
+/// What a query is normalized for. The first two fields are those of [`crate::Options`].
+#[derive(Clone, Copy)]
+pub(crate) struct Purpose {
+    pub(crate) feeds_writes: bool,
+    pub(crate) is_repeated: bool,
+    /// The readers of a shared query get copies of it where nobody can tell.
+    pub(crate) inlines: bool,
+}
 
 struct Normalizer<'a> {
     estimator: &'a Estimator<'a>,
@@ -46,12 +58,15 @@ struct Normalizer<'a> {
     changes_settings: bool,
     /// The current relation is on the optional side of an outer join.
     is_optional: bool,
+    /// See [`crate::Options::is_repeated`].
+    is_repeated: bool,
+    inlining: Inlining,
 }
 
 pub(crate) fn normalize<'a>(
     compiled: &LogicalQuery,
     estimator: &'a Estimator<'a>,
-    feeds_writes: bool,
+    Purpose { feeds_writes, is_repeated, inlines }: Purpose,
 ) -> Result<(Query, Symbols)> {
     let sets = |part: &Expr| part.is_volatile_node() && live_settings::affected_by(part).is_some();
     let mut query = with_stack(|| compiled.query().clone());
@@ -69,7 +84,10 @@ pub(crate) fn normalize<'a>(
         volatile_calls: RowCalls::default(),
         changes_settings: query.has_part(sets),
         is_optional: false,
+        is_repeated,
+        inlining: Inlining::default(),
     };
+    normalizer.prepare_sharing(&query, inlines);
     normalizer.query(&mut query)?;
     let Normalizer { mut symbols, volatile_calls, .. } = normalizer;
     symbols.interleaves = is_paced || volatile_calls.interleave();
@@ -96,6 +114,7 @@ impl Normalizer<'_> {
                     self.relation(&mut input)?;
                     self.filtered(input.into_block(), vec![*condition])?
                 }
+                Relation::Shared { rows, slots } => self.shared(rows, slots)?,
                 Relation::Compound { operator, slots } => self.expanded(operator, slots)?,
                 mut other => {
                     other.parts_mut().into_iter().try_for_each(|part| match part {
@@ -266,6 +285,7 @@ fn add_marks(item: &Item, marks: &mut SlotSet) {
             | Relation::Union { slots, .. }
             | Relation::Values { slots, .. }
             | Relation::Given { slots, .. }
+            | Relation::Shared { slots, .. }
             | Relation::Recursion { slots, .. } => return marks.extend(slots.last()),
         };
     }

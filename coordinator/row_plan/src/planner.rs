@@ -10,6 +10,7 @@
 //! | `batch` | the subtrees that the batch executor runs |
 //! | `groups` | sorts, aggregates and windows |
 //! | `unions` | UNION ALL, tables with children, and recursion |
+//! | `shared` | the reads of queries that run once |
 //! | `limits` | limits, and how they stop their input |
 //! | `expressions` | the steps for the subqueries and the awaited calls of an expression |
 //! | `liveness` | takes away what nobody uses |
@@ -23,6 +24,7 @@ mod limits;
 mod liveness;
 mod reads;
 mod search;
+mod shared;
 mod unions;
 
 use std::borrow::Cow;
@@ -44,7 +46,7 @@ use crate::access::paths::Requirements;
 use crate::cost::{self, Estimate};
 use crate::expression::{Expression, Kind};
 use crate::listed::ListedColumn;
-use crate::normalize::normalize;
+use crate::normalize::{Purpose, normalize};
 use crate::steps::{
     Apply, Branch, Limit, Pipeline, Read, RowPlan, Stage, Step, StoredColumns, has_call,
 };
@@ -72,6 +74,9 @@ pub struct Options {
     pub vectors: VectorSearch,
     /// Whether the caller writes the rows. A volatile function sees those that came before its own.
     pub feeds_writes: bool,
+    /// Whether a statement runs it many times, as for each row that it writes. Its uncorrelated
+    /// subqueries still run once.
+    pub is_repeated: bool,
 }
 
 struct Planner<'a> {
@@ -134,7 +139,25 @@ pub(crate) fn plan<'a>(
     estimator: &'a Estimator<'a>,
     options: &Options,
 ) -> Result<(RowPlan, Estimate)> {
-    let (query, symbols) = normalize(bound, estimator, options.feeds_writes)?;
+    let Options { feeds_writes, is_repeated, .. } = *options;
+    let purpose = Purpose { feeds_writes, is_repeated, inlines: true };
+    let (query, symbols) = normalize(bound, estimator, purpose)?;
+    let has_choice = symbols.has_inlined && options.executor != Executor::Batch;
+    let inlined = plan_normalized(bound, (query, symbols), estimator, options)?;
+    if !has_choice {
+        return Ok(inlined);
+    }
+    let normalized = normalize(bound, estimator, Purpose { inlines: false, ..purpose })?;
+    let shared = plan_normalized(bound, normalized, estimator, options)?;
+    Ok(if inlined.1.total() < shared.1.total() { inlined } else { shared })
+}
+
+fn plan_normalized<'a>(
+    bound: &LogicalQuery,
+    (query, symbols): (Query, Symbols),
+    estimator: &'a Estimator<'a>,
+    options: &Options,
+) -> Result<(RowPlan, Estimate)> {
     let mut planner = Planner {
         estimator,
         symbols: &symbols,
@@ -145,7 +168,8 @@ pub(crate) fn plan<'a>(
         searches: 0,
         shared: BTreeMap::new(),
     };
-    let (mut root, estimate) = planner.root(query)?;
+    let (mut root, mut estimate) = planner.root(query)?;
+    estimate.once += planner.cost_of_shared();
     liveness::prune_branch(&mut root, options);
 
     let Planner { slots, stages, .. } = planner;
@@ -381,6 +405,7 @@ impl Planner<'_> {
     fn leaf(&mut self, relation: &Relation, line: &mut PipelineBuilder) -> Result<()> {
         match relation {
             Relation::Materialized { rows, slots } => self.materialized(rows, slots, line)?,
+            Relation::Shared { rows, slots } => self.shared_scan(rows.id, slots, line)?,
             Relation::Recursion { start, step, slots, lists, is_distinct } => {
                 self.recursion([start, step], (slots, lists.as_deref()), *is_distinct, line)?
             }

@@ -9,7 +9,8 @@
 //! | `frame`, `evaluate`, `product` | the rows between steps; expressions over them; rows paired with others |
 //! | `read`, `lookups`, `fetch`, `decode` | a table: its pages, their keys, the calls to the groups, the columns |
 //! | `nearest` | a table in the order of a vector index |
-//! | `system`, `sources`, `batches` | system relations; VALUES, given rows and lists; the batch executor |
+//! | `system`, `sources`, `batches` | system relations; VALUES and lists; the batch executor |
+//! | `shared` | given rows, and those of queries that run once for all their readers |
 //! | `apply`, `hash`, `append` | subqueries and nested loops; hash joins; unions and recursion |
 //! | `sort`, `aggregate`, `window`, `limit` | the steps that look at the rows of a seed together |
 //! | `few` | a first attempt over single values, for plans of few rows |
@@ -35,6 +36,7 @@ mod nearest;
 pub(crate) mod prefetch;
 mod product;
 mod read;
+pub(crate) mod shared;
 mod sort;
 mod sources;
 mod system;
@@ -83,6 +85,9 @@ pub trait BatchExecutor: Sync {
     fn context(&self) -> &Arc<StatementContext>;
 
     fn planner(&self) -> &Planner;
+
+    /// `None` if the statement has only one plan, which runs once.
+    fn statement_rows(&self) -> Option<&shared::StatementRows>;
 
     /// Starts a plan without parameters.
     fn start(&self, plan: LogicalPlan) -> BoxFuture<'_, Result<Started, Report>>;
@@ -203,7 +208,9 @@ pub(crate) struct Shared {
     scalars: Vec<Option<ScalarValue>>,
     /// The values of the subqueries without outer references.
     subqueries: BTreeMap<Slot, ArrayRef>,
-    hashed: BTreeMap<hash::TableId, Option<Arc<hash::HashTable>>>,
+    hashed: BTreeMap<hash::TableId, hash::Built>,
+    /// The shared queries that have begun, by their ids.
+    queries: BTreeMap<Slot, shared::Progress>,
     /// The asynchronous indexes that were not fresh in time.
     lagging: BTreeSet<Oid>,
     pub(crate) overruns: Vec<Overrun>,

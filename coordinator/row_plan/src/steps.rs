@@ -72,6 +72,7 @@ impl RowPlan {
                     Step::Apply(apply) => open.push(&apply.body),
                     Step::Subquery(subquery) => open.push(&subquery.query.body),
                     Step::Hash(hash) => open.push(&hash.rows.body),
+                    Step::Shared(scan) => open.push(&scan.rows.body),
                     Step::Limit(limit) => {
                         open.extend(limit.exact.iter().filter(|_| with_exact).chain([&limit.body]))
                     }
@@ -147,6 +148,7 @@ pub(crate) enum Step {
         name: String,
         slots: Vec<Slot>,
     },
+    Shared(Box<SharedScan>),
     Unnest {
         lists: Vec<(Slot, Expression)>,
         keeps_empty: bool,
@@ -305,8 +307,6 @@ pub(crate) struct HashJoin {
     pub(crate) gives: Vec<Slot>,
     /// Other steps with the same number share the body's rows.
     pub(crate) shared: Option<Slot>,
-    /// The body may run again, if its rows do not fit into memory.
-    pub(crate) is_repeatable: bool,
     /// As [`Read::stops_early`].
     pub(crate) stops_early: bool,
 }
@@ -316,6 +316,17 @@ pub(crate) struct HashKey {
     pub(crate) outer: Expression,
     pub(crate) inner: Slot,
     pub(crate) nulls_are_equal: bool,
+}
+
+/// Each row with each row of a [shared query](logical::shared).
+#[derive(Debug)]
+pub(crate) struct SharedScan {
+    pub(crate) id: Slot,
+    pub(crate) rows: Arc<Branch>,
+    /// One for each output.
+    pub(crate) slots: Vec<Slot>,
+    /// Other plans of the statement, or other runs of this one, may read the same rows.
+    pub(crate) spans_plans: bool,
 }
 
 /// Window functions over rows that arrive by partition, and in order.

@@ -11,6 +11,7 @@ use datafusion::logical_expr::Expr;
 use functions::effects::has_part;
 use functions::routines::as_call;
 use logical::relation::{Query, Subquery, TableItem};
+use logical::shared::SharedQuery;
 use logical::slots::{Slot, SlotSet, Slots, slot_of, slots_in};
 
 pub(crate) use self::usage::Usage;
@@ -20,6 +21,12 @@ pub(crate) use self::usage::Usage;
 pub(crate) struct Symbols {
     pub(crate) slots: Slots,
     pub(crate) subqueries: BTreeMap<Slot, Subquery>,
+    /// The shared queries that are read, normalized, by their ids.
+    pub(crate) shared: BTreeMap<Slot, SharedQuery>,
+    /// Some reads of shared queries were replaced by copies of these.
+    pub(crate) has_inlined: bool,
+    /// A condition might fail for rows that a fence or a shared query keeps from it.
+    pub(crate) needs_fences: bool,
     /// The tables without children.
     pub(crate) tables: Vec<TableItem>,
     /// The called functions that are STABLE or IMMUTABLE. To DataFusion all are volatile.
@@ -30,6 +37,8 @@ pub(crate) struct Symbols {
     pub(crate) interleaves: bool,
     /// See [`crate::Plan::is_paced`].
     pub(crate) is_paced: bool,
+    /// The statement may stop reading before the end of a shared query.
+    pub(crate) has_limits: bool,
     pub(crate) has_barriers: bool,
     /// Some constant fails, which is an error even if no row reaches it.
     pub(crate) checks_constants: bool,
@@ -44,6 +53,7 @@ impl Symbols {
             needs: usage.needs(),
             has_effects: usage.is_volatile,
             may_fail: usage.may_fail,
+            is_per_row: false,
         }
     }
 

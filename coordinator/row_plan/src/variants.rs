@@ -274,6 +274,7 @@ impl Plan {
             }
             Step::Batch(_) => (scans, needs_context) = (true, true),
             Step::System(_) => needs_context = true,
+            Step::Shared(scan) => needs_context |= scan.spans_plans,
             Step::Call(call) => {
                 let waits =
                     matches!(&call.call, Expr::ScalarFunction(it) if it.func.as_async().is_some());

@@ -7,10 +7,12 @@
 //! | `joins` | inner, outer and lateral joins; INTERSECT and EXCEPT |
 //! | `groups` | aggregation and windows |
 //! | `repeated_arguments` | volatile arguments that an aggregate needs twice |
+//! | `once` | rows and values that are computed once, however often they are used |
 //! | `unions` | UNION ALL and recursion |
 
 pub(crate) mod groups;
 mod joins;
+pub(crate) mod once;
 pub(crate) mod repeated_arguments;
 pub(crate) mod sources;
 pub(crate) mod unions;
@@ -39,7 +41,7 @@ impl Compiler<'_> {
     /// user-defined functions do.
     pub(crate) fn is_volatile(&self, expr: &Expr) -> bool {
         has_part(expr, |part| match (Nested::of(part), as_call(part)) {
-            (Some(nested), _) => nested.has_effects && !nested.references.is_empty(),
+            (Some(nested), _) => nested.is_volatile(),
             (_, Some(call)) => {
                 self.settings.routines.by_oid(call.invocation.oid).is_none_or(|it| {
                     it.is_volatile || !it.is_immutable && self.live_readers.get().is_some()
@@ -146,11 +148,16 @@ impl Compiler<'_> {
     }
 
     /// A plan as a subquery in an expression.
-    pub(crate) fn nested(&self, mut plan: Plan, kind: NestedKind, argument: Option<Expr>) -> Expr {
+    pub(crate) fn nested(&self, plan: Plan, kind: NestedKind, argument: Option<Expr>) -> Expr {
+        self.as_nested(plan, kind).into_expr(argument)
+    }
+
+    pub(crate) fn as_nested(&self, mut plan: Plan, kind: NestedKind) -> Nested {
         plan.columns.truncate(usize::from(kind != NestedKind::Exists));
         let (references, has_effects) =
             (std::mem::take(&mut plan.references), self.has_effects(&plan.relation));
-        Nested { kind, query: plan.into_query(), references, has_effects }.into_expr(argument)
+        let id = references.is_empty().then(|| self.shared_id());
+        Nested { kind, query: plan.into_query(), references, has_effects, id, is_per_row: false }
     }
 
     /// The first column of a plan's one row.

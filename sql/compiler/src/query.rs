@@ -7,7 +7,7 @@
 //! | `set_returning`, `series`, `inlined_sets`, `json_table` | set-returning functions, in FROM and in the select list |
 //! | `values` | VALUES lists |
 //! | `distinct` | row equality for DISTINCT and set operations |
-//! | `recursion`, `search_cycle`, `materialized_ctes` | recursive WITH queries; their SEARCH and CYCLE clauses; WITH queries that run once |
+//! | `recursion`, `search_cycle`, `materialized_ctes` | recursive WITH queries; their SEARCH and CYCLE clauses; how often a WITH query runs |
 //! | `inherited_order`, `keyed_rows`, `row_order` | pass the order of a FROM item on to the result, and to aggregates |
 //! | `tids` | which columns hold the `ctid` of rows |
 //! | `row_locks`, `after_locks`, `locked_view_order`, `cursor` | FOR UPDATE; DECLARE CURSOR and WHERE CURRENT OF |
@@ -206,16 +206,30 @@ impl Compiler<'_> {
         self.count_expansion()?;
 
         let mut relation = match &cte.body {
-            CteBody::Kept(array) => self.kept_relation(array)?,
+            CteBody::Shared { read, levels } => {
+                self.depth.read(*levels)?;
+                self.project(self.read_again(read.plan.clone()), read.columns.clone())?
+            }
+            CteBody::Kept { array, columns } => self.kept_relation(array, columns)?,
             CteBody::Part { rows, columns } => self.part_relation(rows, columns)?,
-
             CteBody::WorkTable { lists, columns } => {
                 self.renamed(self.work_table(lists), columns.clone())?
             }
-            CteBody::Query if cte.tree.is_recursive => self.recursive_cte(cte.tree, seen)?,
-            CteBody::Query => self.query(&cte.tree.query, seen.around, Some(seen))?,
+            CteBody::Query => self.cte_query(cte.tree, seen)?,
+            CteBody::Fenced => {
+                let rows = self.cte_query(cte.tree, seen)?;
+                Relation { plan: self.fenced(rows.plan), ..rows }
+            }
         };
         name_columns(&mut relation.columns, &cte.tree.item);
         Ok(relation)
+    }
+
+    /// The query that a WITH query is defined by.
+    fn cte_query(&self, tree: &tree::Cte, seen: &Ctes<'_>) -> Result<Relation> {
+        match tree.is_recursive {
+            true => self.recursive_cte(tree, seen),
+            false => self.query(&tree.query, seen.around, Some(seen)),
+        }
     }
 }

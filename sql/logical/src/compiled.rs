@@ -3,7 +3,6 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 
-use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::error::Result;
 use datafusion::logical_expr::Expr;
@@ -14,7 +13,7 @@ use crate::slots::{Slots, slot_of};
 use crate::substitution::Substitution;
 
 /// The rows of a [`Relation::Given`]. Columns beyond its slots are ignored.
-pub type GivenRows = Arc<[RecordBatch]>;
+pub type GivenRows = query::memory::KeptRows;
 
 /// A compiled query, with the rows that it has been given so far. A copy shares the query.
 #[derive(Clone, Debug)]

@@ -6,6 +6,7 @@
 //! | [`slots`] | the numbers of values, with their types |
 //! | [`relation`], [`parts`] | the operators, and walks over them |
 //! | [`nested`] | subqueries in expressions |
+//! | [`shared`] | queries that run once for all their readers |
 //! | [`substitution`] | replaces columns, also inside subqueries |
 //! | `compiled` | a whole query, with the rows that an execution gives it |
 //! | `source` | what a relation's rows are read from |
@@ -14,6 +15,7 @@ mod compiled;
 pub mod nested;
 pub mod parts;
 pub mod relation;
+pub mod shared;
 pub mod slots;
 mod source;
 pub mod substitution;

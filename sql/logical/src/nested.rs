@@ -16,7 +16,7 @@ use datafusion::logical_expr::{
 use functions::effects::SUBQUERY;
 
 use crate::relation::Query;
-use crate::slots::not_covered;
+use crate::slots::{Slot, not_covered};
 
 /// What an expression asks of a subquery.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,6 +38,11 @@ pub struct Nested {
     /// The columns that it takes from outside.
     pub references: Vec<Expr>,
     pub has_effects: bool,
+    /// If it was written without outer references: its [id](crate::shared::SharedQuery::id), by
+    /// which several runs of a plan share its rows.
+    pub id: Option<Slot>,
+    /// It runs for each row, even without outer references.
+    pub is_per_row: bool,
 }
 
 impl Nested {
@@ -49,6 +54,11 @@ impl Nested {
 
     pub fn into_expr(self, argument: Option<Expr>) -> Expr {
         ScalarUDF::new_from_impl(self).call(argument.into_iter().collect())
+    }
+
+    /// Whether each evaluation has its own effects and its own answer.
+    pub fn is_volatile(&self) -> bool {
+        self.has_effects && (self.is_per_row || !self.references.is_empty())
     }
 
     /// Whether a conjunct that is this subquery becomes a semi join.

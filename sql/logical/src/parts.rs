@@ -149,7 +149,9 @@ macro_rules! parts {
                         list.each(branches, Self::query).slots(slots)
                     }
                     Relation::Values { rows, slots } => list.each(rows, Self::exprs).slots(slots),
-                    Relation::Given { slots, .. } => list.slots(slots),
+                    Relation::Given { slots, .. } | Relation::Shared { slots, .. } => {
+                        list.slots(slots)
+                    }
                     Relation::Recursion { start, step, slots, lists, .. } => {
                         list.query(start).query(step).slots(slots).each(lists, Self::slots)
                     }
@@ -201,7 +203,7 @@ impl Item {
 }
 
 impl Query {
-    /// All its operators and those of its subqueries, each before its inputs.
+    /// All its operators and those of its subqueries and shared queries, each before its inputs.
     pub fn relations(&self) -> impl Iterator<Item = &Relation> {
         Walk::deep(self)
             .filter_map(|part| if let Part::Relation(it) = part { Some(it) } else { None })
@@ -257,6 +259,10 @@ impl<'a> Iterator for Walk<'a> {
     fn next(&mut self) -> Option<Part<'a>> {
         let part = self.left.pop()?;
         match (&part, &mut self.entered) {
+            (&Part::Relation(Relation::Shared { rows, .. }), Some(entered)) => {
+                let new = entered.insert(Arc::as_ptr(rows).addr()).then_some(&rows.query);
+                self.left.extend(new.into_iter().flat_map(parts_of));
+            }
             (Part::Relation(relation), _) => {
                 common::tasks::interrupt::check();
                 self.left.extend(List::of(relation).into_iter().rev());

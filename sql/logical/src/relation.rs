@@ -13,6 +13,7 @@ use datafusion::logical_expr::expr::{AggregateFunction, WindowFunction};
 use datafusion::logical_expr::{Expr, SortExpr, lit};
 use query::system::SystemTable;
 
+use crate::shared::SharedQuery;
 use crate::slots::{Slot, SlotName, SlotSet, Slots, column, columns, slot_of};
 
 /// Rows.
@@ -65,6 +66,11 @@ pub enum Relation {
     /// Rows that are computed once, however often the relation occurs. No condition moves into it.
     Materialized {
         rows: Arc<Subquery>,
+        slots: Vec<Slot>,
+    },
+    /// One read of a query that runs once for all its readers. The slots are this reader's own.
+    Shared {
+        rows: Arc<SharedQuery>,
         slots: Vec<Slot>,
     },
     /// A table and those that inherit from it. All use its slots, and the next one for their oid.
@@ -280,6 +286,8 @@ pub struct Subquery {
     pub has_effects: bool,
     /// Something in it fails for everyday values.
     pub may_fail: bool,
+    /// See [`crate::nested::Nested::is_per_row`].
+    pub is_per_row: bool,
 }
 
 impl Subquery {
@@ -295,7 +303,7 @@ impl Subquery {
 
     /// Whether it must run again for each row, though the outer references are equal.
     pub fn is_volatile(&self) -> bool {
-        self.has_effects && !self.needs.is_empty()
+        self.has_effects && (self.is_per_row || !self.needs.is_empty())
     }
 }
 

@@ -239,6 +239,22 @@ fn sorts_and_groups_spill() {
 }
 
 #[test]
+fn with_queries_that_run_once_spill() {
+    let wide = "id, repeat(v, 10000) AS w, random() AS r";
+    let twice = "SELECT count(*), sum(octet_length(b.w)) FROM x a JOIN x b USING (id, r)";
+    let delete = "DELETE FROM hit WHERE id IN (SELECT -id FROM x)";
+    with_one_process(|watched| {
+        for with in [
+            format!("x AS (SELECT {wide} FROM item)"),
+            format!("x AS (SELECT {wide} FROM item), d AS ({delete})"),
+            format!("x AS (UPDATE item SET v = v RETURNING {wide})"),
+        ] {
+            watched.expect(&[(&format!("WITH {with} {twice}"), "3000|300000000")]);
+        }
+    });
+}
+
+#[test]
 fn what_cannot_spill_is_refused_and_gives_its_memory_back() {
     with_one_process(|watched| {
         for sql in REFUSED {

@@ -178,6 +178,15 @@ fn copy_with_trigger() -> Vec<Turn> {
              FOR EACH ROW EXECUTE FUNCTION number()",
         ),
         copy_in("COPY numbered (a) FROM STDIN", &[b"a\nb\n", b"c\n"]),
+        // A STABLE default sees none of them.
+        query(
+            "CREATE FUNCTION earlier() RETURNS bigint STABLE LANGUAGE plpgsql AS \
+             'BEGIN RETURN (SELECT count(*) FROM numbered); END'; \
+             ALTER TABLE numbered ADD earlier bigint; \
+             ALTER TABLE numbered ALTER earlier SET DEFAULT earlier()",
+        ),
+        copy_in("COPY numbered (a) FROM STDIN", &[b"d\ne\n", b"f\n"]),
+        query("SELECT a, n, earlier FROM numbered ORDER BY a"),
         query("SELECT n FROM numbered ORDER BY a"),
     ]
 }

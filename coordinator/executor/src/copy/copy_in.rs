@@ -28,6 +28,7 @@ use crate::copy::options::{CopyShape, copy_options, skipped_rows};
 use crate::copy::serial_batch::{SerialBatch, WaitingRow};
 use crate::copy::skipped_rows::SkippedRows;
 use crate::copy::target::CopyTable;
+use crate::execute::attempt::{HeldSnapshot, snapshot_for_functions};
 use crate::execute::end_statement;
 use crate::redaction::redact;
 use crate::routine_calls::expression::Expression;
@@ -109,6 +110,8 @@ struct RowDecoder {
     name: String,
     /// Of a table.
     target: Option<Arc<TargetTable>>,
+    /// What STABLE functions read, if any code runs. It precedes the first row.
+    _snapshot: Option<Arc<HeldSnapshot>>,
     format: CopyFormat,
     /// For each visible column.
     sources: Vec<Source>,
@@ -196,6 +199,7 @@ fn compile(
     }
     let rows = RowDecoder {
         name: table.relation.name.clone(),
+        _snapshot: None,
         target,
         format,
         sources,
@@ -402,6 +406,14 @@ impl CopyIn {
         decoded
     }
 
+    async fn before_first_row(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        let runs_code = matches!(&self.writer, Writer::Table(writer) if writer.runs_code);
+        if runs_code || !self.written.is_empty() {
+            self.rows._snapshot = Some(snapshot_for_functions(session).await?);
+        }
+        fire_for_statement(session, &self.written, true).await
+    }
+
     async fn write_batch(&mut self, session: &mut SessionState) -> Result<(), Report> {
         for WaitingRow { visible, line_number, line } in self.batch.complete()? {
             if let Err(report) = self.writer.add(session, visible).await {
@@ -418,7 +430,7 @@ impl CopyIn {
         at_end: bool,
     ) -> Result<(), Report> {
         if !std::mem::replace(&mut self.has_begun, true) {
-            fire_for_statement(session, &self.written, true).await?;
+            Box::pin(self.before_first_row(session)).await?;
         }
         let has_calls = calls_routines(&self.rows.sources);
         let names =

@@ -20,7 +20,7 @@ impl PinnedSnapshot {
     pub async fn take(session: &mut SessionState, query: &Prepared) -> Result<Self, Report> {
         session.transaction.begin_query(&session.coordinator).await?;
         let held = OnceLock::from(take_snapshot(session, query).await?);
-        Ok(Self(Arc::new(FunctionSnapshot { held, precedes_unsent: true })))
+        Ok(Self(Arc::new(FunctionSnapshot { held, precedes_unsent: true, is_of_function: false })))
     }
 
     /// Makes the session's queries read it, until this is dropped.

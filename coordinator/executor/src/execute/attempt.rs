@@ -7,9 +7,12 @@
 
 use std::sync::{Arc, Weak};
 
+use catalog::objects::routines::Volatility;
 use common::error::Report;
 use common::ids::CatalogVersion;
 use compiler::bound::BoundStatement;
+use parking_lot::Mutex;
+use row_plan::StatementRows;
 use rpc::worker_api::{ReadAt, Reading, ReadingTransaction};
 use schema::isolation::concurrent_change;
 use txn::snapshots::Snapshot;
@@ -17,9 +20,11 @@ use txn::transaction::row_watch::RowWatch;
 
 use crate::footprint::Footprint;
 use crate::locks::for_update;
+use crate::point::PointPlan;
 use crate::prepared::Prepared;
 use crate::read::select::read_context;
 use crate::session::SessionState;
+use crate::write::on_conflict::Touched;
 
 /// The state of the running attempt. Its [`AttemptScope`] owns what it refers to, so a cancelled
 /// statement leaves nothing behind.
@@ -27,8 +32,15 @@ use crate::session::SessionState;
 pub(crate) struct Attempt {
     /// Without one, the statement has one plan, which takes its own snapshot if it needs any.
     pub snapshot: Weak<HeldSnapshot>,
+    /// What STABLE functions read while the statement itself reads the newest state: in COPY, in a
+    /// foreign key's action, and in AFTER triggers.
+    pub for_functions: Weak<HeldSnapshot>,
     /// Of a statement that changes or locks rows, and runs user-defined code.
     pub watch: Weak<RowWatch>,
+    /// Of a statement that changes or locks rows: what its plans compute once for all of them.
+    pub shared: Weak<StatementRows>,
+    /// Of a statement of several parts with ON CONFLICT DO UPDATE: the keys that it has written.
+    pub new_keys: Weak<Mutex<Touched>>,
     /// Whether the statement must run again.
     pub is_void: bool,
     /// Whether it goes on after a changed row, to lock all others before the next attempt.
@@ -51,8 +63,9 @@ pub(crate) struct HeldSnapshot {
 /// AFTER triggers see those rows, so they run after its end.
 #[derive(Default)]
 pub(super) struct AttemptScope {
-    _snapshot: Option<Arc<HeldSnapshot>>,
+    snapshot: Option<Arc<HeldSnapshot>>,
     _watch: Option<Arc<RowWatch>>,
+    _shared: Option<Arc<StatementRows>>,
 }
 
 impl AttemptScope {
@@ -61,14 +74,28 @@ impl AttemptScope {
         session: &mut SessionState,
         prepared: &Prepared,
     ) -> Result<Self, Report> {
-        let is_plain = session.calls.snapshot.strong_count() == 0
-            && !runs_code(prepared)
-            && !has_several_plans(session, prepared);
-        if is_plain { Ok(Self::default()) } else { Box::pin(Self::hold(session, prepared)).await }
+        let is_plain =
+            session.calls.snapshot.strong_count() == 0 && !needs_snapshot(session, prepared);
+        let scope = if is_plain {
+            Self::default()
+        } else {
+            Box::pin(Self::hold(session, prepared)).await?
+        };
+        let is_utility = matches!(
+            prepared.bound.statement,
+            BoundStatement::Utility(_) | BoundStatement::Call(_)
+        );
+        if prepared.point.is_some() || is_utility || only_reads(prepared) {
+            return Ok(scope);
+        }
+        // The steps of a statement with rules share its WITH queries.
+        let shared = session.statement.attempt.shared.upgrade().unwrap_or_default();
+        session.statement.attempt.shared = Arc::downgrade(&shared);
+        Ok(Self { _shared: Some(shared), ..scope })
     }
 
     async fn hold(session: &mut SessionState, prepared: &Prepared) -> Result<Self, Report> {
-        // The queries of a STABLE function share one snapshot, unless it breaks its promise.
+        // Only queries share the snapshot of a STABLE function or of a portal.
         if !only_reads(prepared) {
             session.calls.snapshot = Weak::new();
         }
@@ -81,7 +108,7 @@ impl AttemptScope {
                     Some(Arc::clone(shared.held.get_or_init(|| held)))
                 }
             },
-            None if runs_code(prepared) || has_several_plans(session, prepared) => {
+            None if needs_snapshot(session, prepared) => {
                 Some(take_snapshot(session, prepared).await?)
             }
             None => None,
@@ -89,13 +116,23 @@ impl AttemptScope {
         let attempt = &mut session.statement.attempt;
         attempt.snapshot = snapshot.as_ref().map(Arc::downgrade).unwrap_or_default();
         attempt.watch = Weak::new();
-        Ok(Self { _snapshot: snapshot, _watch: watch_targets(session, prepared).await? })
+        Ok(Self { snapshot, _watch: watch_targets(session, prepared).await?, _shared: None })
     }
 
     /// Ends it. It fails if the statement has gone on after a changed row.
     pub(super) fn end(self, session: &SessionState) -> Result<(), Report> {
         drop(self);
         if session.statement.attempt.is_void { Err(concurrent_change(false)) } else { Ok(()) }
+    }
+
+    /// The same, but STABLE functions go on reading its snapshot until the result is dropped.
+    pub(super) fn end_before_triggers(
+        mut self,
+        session: &mut SessionState,
+    ) -> Result<Option<Arc<HeldSnapshot>>, Report> {
+        let (attempt, snapshot) = (&mut session.statement.attempt, self.snapshot.take());
+        attempt.for_functions = std::mem::take(&mut attempt.snapshot);
+        self.end(session).map(|()| snapshot)
     }
 }
 
@@ -122,6 +159,21 @@ pub(super) fn runs_code(prepared: &Prepared) -> bool {
     has_plans && prepared.point.is_none() && (prepared.has_triggers || bound.calls_routines)
 }
 
+/// Whether a statement's snapshot must be taken before it starts.
+fn needs_snapshot(session: &SessionState, prepared: &Prepared) -> bool {
+    runs_code(prepared) || has_several_plans(session, prepared) || fires_stable_trigger(prepared)
+}
+
+/// Whether a statement by key may fire a trigger whose function is not volatile.
+fn fires_stable_trigger(prepared: &Prepared) -> bool {
+    let target =
+        prepared.point.as_ref().filter(|_| prepared.has_triggers).and_then(PointPlan::target);
+    let triggers = target.into_iter().flat_map(|target| &target.table.triggers);
+    let mut functions =
+        triggers.filter_map(|trigger| prepared.view.state().routine(trigger.function));
+    functions.any(|function| function.volatility != Volatility::Volatile)
+}
+
 /// Whether a statement runs plans that do not share a context, or is a step of one that does.
 fn has_several_plans(session: &SessionState, prepared: &Prepared) -> bool {
     session.statement.attempt.snapshot.strong_count() > 0
@@ -134,8 +186,24 @@ pub(crate) async fn take_snapshot(
     session: &mut SessionState,
     prepared: &Prepared,
 ) -> Result<Arc<HeldSnapshot>, Report> {
+    snapshot_in(session, prepared.view.state().version()).await
+}
+
+/// Takes the snapshot that STABLE functions read from now on, until the result is dropped.
+pub(crate) async fn snapshot_for_functions(
+    session: &mut SessionState,
+) -> Result<Arc<HeldSnapshot>, Report> {
+    let version = session.state().version();
+    let held = snapshot_in(session, version).await?;
+    session.statement.attempt.for_functions = Arc::downgrade(&held);
+    Ok(held)
+}
+
+async fn snapshot_in(
+    session: &mut SessionState,
+    version: CatalogVersion,
+) -> Result<Arc<HeldSnapshot>, Report> {
     session.flush().await?;
-    let version = prepared.view.state().version();
     let (snapshot, _) = read_context(session, version).await?;
     Ok(Arc::new(HeldSnapshot { snapshot, own: session.reading(version, ReadAt::Newest).own }))
 }

@@ -1,5 +1,7 @@
 //! UPDATE and DELETE of one row by its key.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -12,6 +14,7 @@ use schema::write_set::WriteSet;
 use telemetry::tally::{self, Use};
 use txn::transaction::{Committed, Transaction};
 
+use crate::execute::attempt::take_snapshot;
 use crate::point::at_owner::AtOwner;
 use crate::point::expression::{ExecutionContext, PointExpression};
 use crate::point::key::PointKey;
@@ -142,10 +145,13 @@ impl PointChange {
         key: Bytes,
         parameters: &[Datum],
     ) -> Result<Option<Option<Vec<Datum>>>, Report> {
-        if session.transaction.snapshot().is_some()
-            && !Box::pin(self.may_change(session, &key, parameters)).await?
-        {
-            return Ok(None);
+        let mut earlier = None;
+        if session.transaction.snapshot().is_some() {
+            if !Box::pin(self.may_change(session, &key, parameters)).await? {
+                return Ok(None);
+            }
+        } else if self.subqueries.is_some() && session.held_snapshot().is_none() {
+            earlier = Some(Box::pin(take_snapshot(session, prepared)).await?);
         }
         let bound = session.transaction.bound();
         let lock = RowLock {
@@ -167,12 +173,12 @@ impl PointChange {
             if !bound.is_none() {
                 return Err(concurrent_change(true));
             }
-            if let Some(own) = own {
-                Box::pin(own.abort()).await;
-            }
-            return Ok(None);
+            return unchanged(own).await;
         };
         bound.check(found.version)?;
+        if let Some(held) = earlier.as_ref().filter(|it| found.version <= it.snapshot.at()) {
+            session.statement.attempt.snapshot = Arc::downgrade(held);
+        }
         let mut writes = WriteSet::default();
         let row = (&key, &*found.row);
         let changed = self.changed(session, prepared, row, parameters, &mut writes).await;
@@ -187,10 +193,7 @@ impl PointChange {
                 .await?;
         }
         let Some(Changed { returned, may_be_refused }) = changed? else {
-            if let Some(own) = own {
-                Box::pin(own.abort()).await;
-            }
-            return Ok(None);
+            return unchanged(own).await;
         };
         if is_admitted
             && !may_be_refused
@@ -406,6 +409,14 @@ impl PointChange {
         }
         lock.take(transaction, self.lock_mode).await
     }
+}
+
+/// Ends a statement that changes no row, and its transaction if it has one of its own.
+async fn unchanged<T>(own: Option<Transaction>) -> Result<Option<T>, Report> {
+    if let Some(own) = own {
+        Box::pin(own.abort()).await;
+    }
+    Ok(None)
 }
 
 /// A row's visible columns with their new values.

@@ -1,7 +1,8 @@
 //! The values of an UPDATE by key that have subqueries.
 //!
 //! They are one plan, which takes the columns of the row as further parameters. It runs once the
-//! row is locked, so its snapshot has the row as it is changed, and nothing is checked again.
+//! row is locked, on a snapshot from before the wait for that lock. Only if the row has changed
+//! since then does it get a newer one, as a statement that runs again would.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use arrow::datatypes::SchemaRef;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
-use compiler::bound::BoundStatement;
+use compiler::bound::{BoundStatement, WRITTEN_ROWS};
 use futures::{StreamExt, stream};
 use logical::LogicalQuery;
 use parking_lot::Mutex;
@@ -112,6 +112,7 @@ impl<'a> ByRows<'a> {
                 executor: planning.executor,
                 vectors: planning.vectors,
                 feeds_writes: wanted == Wanted::Written,
+                is_repeated: bound.reads(WRITTEN_ROWS),
             };
             (
                 (Arc::clone(bound.schema()), wanted == Wanted::Written),

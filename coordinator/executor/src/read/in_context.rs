@@ -16,7 +16,7 @@ use logical::LogicalQuery;
 use query::context::{JoinSettings, StatementContext};
 use query::planner::{Planner, has_keyed_join};
 use query::row_expression::execution_props;
-use row_plan::{Arguments, BatchExecutor, Execution, Plan, Running, Started, Stop};
+use row_plan::{Arguments, BatchExecutor, Execution, Plan, Running, Started, StatementRows, Stop};
 use txn::coordinator::Coordinator;
 use types::format_settings::TimeZone;
 
@@ -31,6 +31,7 @@ pub(super) struct InContext<'a> {
     parameters: Cow<'a, [Datum]>,
     settings: Option<Arc<ConfigOptions>>,
     zone: TimeZone,
+    shared: Option<StatementRows>,
 }
 
 impl<'a> InContext<'a> {
@@ -51,6 +52,7 @@ impl<'a> InContext<'a> {
             parameters: arguments.parameters.into(),
             settings: props.and_then(|props| props.config_options),
             zone: arguments.zone,
+            shared: session.statement.attempt.shared.upgrade().as_deref().cloned(),
         }
     }
 
@@ -103,6 +105,10 @@ impl BatchExecutor for InContext<'_> {
 
     fn planner(&self) -> &Planner {
         &self.coordinator.planner
+    }
+
+    fn statement_rows(&self) -> Option<&StatementRows> {
+        self.shared.as_ref()
     }
 
     /// If hash joins run out of memory before the first row, it begins again with merge joins.

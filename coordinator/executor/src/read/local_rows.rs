@@ -13,7 +13,6 @@ use functions::sizes::row_bytes;
 use futures::StreamExt;
 use logical::{GivenRows, LogicalQuery};
 use query::context::StatementContext;
-use query::memory::batch_sizes::total_bytes;
 use query::memory::{Reservation, batch_bytes};
 
 use crate::prepared::Prepared;
@@ -78,12 +77,12 @@ impl<'a> PlanInputs<'a> {
                 return Err(Report::internal("a part of a statement gives stored rows"));
             }
         };
-        let mut batches = Vec::new();
+        let kept = GivenRows::default();
         while let Some(batch) = stream.next().await.transpose()? {
-            self.reserve(total_bytes(&batch))?;
-            batches.push(batch);
+            kept.push(batch)?;
         }
-        self.parts.insert(name.to_owned(), batches.into());
+        kept.finish()?;
+        self.parts.insert(name.to_owned(), kept);
         Ok(())
     }
 

@@ -2,7 +2,8 @@
 //! trigger's function passes through [`FunctionCall`].
 //!
 //! A volatile function takes a snapshot for each statement, and sees the rows that its caller has
-//! written so far ([`crate::write::unsent`]). Any other reads the snapshot of its caller.
+//! written so far ([`crate::write::unsent`]). Any other reads the snapshot of its caller, and
+//! runs only queries ([`crate::read_only::check_in_function`]).
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -19,6 +20,8 @@ pub(crate) struct FunctionSnapshot {
     pub held: OnceLock<Arc<HeldSnapshot>>,
     /// Whether it precedes the unsent writes, which therefore need not be sent for it.
     pub precedes_unsent: bool,
+    /// Whether it is a function's, which may run only queries. A portal has one too.
+    pub is_of_function: bool,
 }
 
 impl FunctionSnapshot {
@@ -40,12 +43,19 @@ impl FunctionCall {
         let routine = view.state().routine(function);
         let is_volatile = routine.is_none_or(|it| it.volatility == Volatility::Volatile);
         let own = (!is_volatile).then(|| {
-            let of_statement = session.statement.attempt.snapshot.upgrade();
-            let of_caller = session.calls.snapshot.upgrade().filter(|_| of_statement.is_none());
+            let attempt = &session.statement.attempt;
+            let of_statement =
+                attempt.snapshot.upgrade().or_else(|| attempt.for_functions.upgrade());
+            let outer = session.calls.snapshot.upgrade().filter(|_| of_statement.is_none());
+            let of_portal = outer.as_ref().and_then(|it| it.held.get().cloned());
+            let of_caller = outer.filter(|it| it.is_of_function);
+            let precedes_unsent =
+                of_portal.is_some() || session.calls.lent.is_of_depth(session.calls.depth());
             of_caller.unwrap_or_else(|| {
                 Arc::new(FunctionSnapshot {
-                    held: of_statement.map(OnceLock::from).unwrap_or_default(),
-                    precedes_unsent: session.calls.lent.is_of_depth(session.calls.depth()),
+                    held: of_statement.or(of_portal).map(OnceLock::from).unwrap_or_default(),
+                    precedes_unsent,
+                    is_of_function: true,
                 })
             })
         });

@@ -23,7 +23,7 @@ use crate::routine_calls::answering;
 use crate::session::SessionState;
 use crate::triggers::after_row::test_conditions;
 use crate::triggers::before_row::insert_row;
-use crate::write::on_conflict::{Touched, Upsert};
+use crate::write::on_conflict::{Touched, Upsert, note_new_key};
 use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
 use crate::write::unsent::{Unsent, refused};
@@ -132,6 +132,7 @@ pub(crate) async fn add_insert(
     stored: &[Datum],
     unsent: &Unsent,
 ) -> Result<(), Report> {
+    note_new_key(session, target, stored)?;
     let stamp = session.statement.stamp;
     answering(session, target, |_| {
         unsent.with_writes(|writes| {

@@ -1,5 +1,4 @@
-//! Statements of several parts: data-modifying CTEs, queries in WITH that must run once, and MERGE,
-//! which changes rows in several ways.
+//! Statements of several parts: data-modifying CTEs, and MERGE, which changes rows in several ways.
 //!
 //! All parts read one snapshot, and none sees what another writes; they communicate only through
 //! the rows that they return. Each part in turn finds its rows, locks them, and adds its writes to
@@ -15,7 +14,9 @@ use std::sync::Arc;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
-use compiler::bound::{BoundInsert, BoundPart, BoundQuery, BoundStatement, RowCheckKind};
+use compiler::bound::{
+    BoundInsert, BoundPart, BoundQuery, BoundStatement, ConflictAction, RowCheckKind,
+};
 use futures::StreamExt;
 use schema::target_tree::TargetTree;
 
@@ -54,6 +55,10 @@ pub(crate) async fn execute(
     let context = statement_context(session, &prepared.view).await?;
     let mut given = PlanInputs::new(context, prepared, parameters);
     let mut written = Written::default();
+    // Only DO UPDATE can meet a row that an earlier part has put under a new key.
+    let mut statements = parts.iter().map(|part| &part.statement).chain([main]);
+    let new_keys = (!parts.is_empty() && statements.any(is_upsert)).then(Arc::default);
+    session.statement.attempt.new_keys = new_keys.as_ref().map(Arc::downgrade).unwrap_or_default();
     for part in parts.iter().filter(|part| !part.is_unread) {
         let outcome = run_part(session, &given, &part.statement, &mut written).await?;
         given.add_rows(&part.rows, &part.types, outcome.rows).await?;
@@ -80,6 +85,11 @@ pub(crate) async fn execute(
         }
     };
     Ok(finished(tag, prepared, !columns.is_empty(), rows))
+}
+
+fn is_upsert(statement: &BoundStatement) -> bool {
+    let BoundStatement::Insert(insert) = statement else { return false };
+    insert.on_conflict.as_ref().is_some_and(|it| matches!(it.action, ConflictAction::Update { .. }))
 }
 
 impl Written {

@@ -26,6 +26,7 @@ use logical::LogicalQuery;
 use query::memory::{Reservation, batch_bytes};
 use rpc::worker_api::{FoundRow, LockMode, LockWait};
 use schema::isolation::concurrent_change;
+use schema::target_table::TargetTable;
 use schema::target_tree::{Member, TargetTree};
 use schema::write_set::WriteSet;
 use txn::transaction::Transaction;
@@ -77,6 +78,17 @@ impl Touched {
     pub(crate) fn contains(&self, row: &(Oid, Bytes)) -> bool {
         self.rows.contains(row)
     }
+}
+
+/// Notes the key of a stored row that is written, if a DO UPDATE of the statement may meet it.
+pub(crate) fn note_new_key(
+    session: &SessionState,
+    target: &TargetTable,
+    stored: &[Datum],
+) -> Result<(), Report> {
+    let Some(keys) = session.statement.attempt.new_keys.upgrade() else { return Ok(()) };
+    let row = (target.table.oid, target.key(stored)?);
+    keys.lock().insert(row).map(drop)
 }
 
 /// An INSERT with ON CONFLICT.
@@ -374,7 +386,9 @@ impl<'a> Proposed<'a> {
         let Some(update) = &self.update else { return Ok(None) };
         let (member, target) = (self.member, &self.member.target);
         let identity = (target.table.oid, key.clone());
-        if touched.contains(&identity) || unsent.is_changed(target, &key)? {
+        let new_keys = session.statement.attempt.new_keys.upgrade();
+        let is_new = new_keys.is_some_and(|keys| keys.lock().contains(&identity));
+        if is_new || touched.contains(&identity) || unsent.is_changed(target, &key)? {
             return Err(second_time());
         }
         let old = target.decode(&found.row)?;

@@ -31,7 +31,7 @@ use crate::triggers::after_row::test_conditions;
 use crate::triggers::before_row::{delete_row, update_row};
 use crate::write::found_rows::{AssignedKeys, FoundRows, HeldRow, RowToChange};
 use crate::write::insert::{Added, RowIds, add_row, finished};
-use crate::write::on_conflict::Touched;
+use crate::write::on_conflict::{Touched, note_new_key};
 use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
 use crate::write::unsent::Unsent;
@@ -275,6 +275,7 @@ pub(crate) async fn add_new_row(
     let (target, stamp) = (&member.target, session.statement.stamp);
     checks.complete_update(session, member, old.stored, new).await?;
     let stored = target.changed(old.stored, new.to_vec());
+    note_new_key(session, target, &stored)?;
     answering(session, target, |_| {
         unsent.require_unchanged(target, &old.key, old.action)?;
         unsent.with_writes(|writes| {

@@ -9,7 +9,7 @@ use datafusion::logical_expr::{Expr, lit};
 use functions::effects::{fails_readily, is_required_row};
 use functions::routines::as_call;
 use logical::nested::{Nested, NestedKind, is_reference};
-use logical::relation::{Query, Relation, with_stack};
+use logical::relation::{Query, Relation, Subquery, with_stack};
 use logical::slots::{Slot, SlotName, column, not_covered, slot_of};
 
 use super::Normalizer;
@@ -25,7 +25,9 @@ impl Normalizer<'_> {
     fn part(&mut self, part: Expr) -> Result<Expr> {
         self.symbols.has_failing_calls |= fails_readily(&part);
         match &part {
-            Expr::Column(_) if slot_of(&part).is_some() => Ok(part),
+            Expr::Column(_) if let Some(slot) = slot_of(&part) => {
+                Ok(self.inlining.replacement(slot).cloned().unwrap_or(part))
+            }
             _ if is_reference(&part) => not_covered("a column of no scope"),
             Expr::Alias(alias) => Ok(Expr::clone(&alias.expr)),
             Expr::ScalarFunction(call) if let Some(nested) = Nested::of(&part) => {
@@ -59,6 +61,9 @@ impl Normalizer<'_> {
 
     /// The normalized rows of a subquery. Those of IN are the same each time that they are read.
     pub(super) fn rows_of(&mut self, nested: &Nested) -> Result<Query> {
+        if let Some(read) = self.shared_subquery(nested)? {
+            return Ok(read);
+        }
         let (mut query, made) = (with_stack(|| nested.query.clone()), nested.query.relation.made());
         // The compiler builds several subqueries from one query, and these may meet in one join.
         if !made.is_disjoint(&self.taken) {
@@ -78,7 +83,13 @@ impl Normalizer<'_> {
     fn subquery(&mut self, nested: &Nested, arguments: &[Expr]) -> Result<Expr> {
         let query = self.rows_of(nested)?;
         let negated = match &nested.kind {
-            NestedKind::Value(ty) => return Ok(self.slot_for(query, ty.clone())),
+            NestedKind::Value(ty) => {
+                let slot = self.symbols.slots.add(ty.clone(), SlotName::Subquery);
+                let rows =
+                    Subquery { is_per_row: nested.is_per_row, ..self.symbols.subquery(query) };
+                self.symbols.subqueries.insert(slot, rows);
+                return Ok(column(slot));
+            }
             NestedKind::Exists => return Ok(self.exists(query.relation)),
             NestedKind::In { negated } => *negated,
         };
@@ -144,6 +155,7 @@ impl Normalizer<'_> {
 
     /// The slot for whether there is a row.
     pub(super) fn exists(&mut self, relation: Relation) -> Expr {
+        self.symbols.has_limits = true;
         self.slot_for(Query { relation: relation.first(1), outputs: Vec::new() }, DataType::Boolean)
     }
 }

@@ -326,7 +326,7 @@ impl Planner<'_> {
             let outputs = outputs.collect::<Result<_>>()?;
             Ok((Branch { body: body.stages, outputs }, body.estimate))
         };
-        let query = if subquery.needs.is_empty() {
+        let query = if subquery.needs.is_empty() && !subquery.is_volatile() {
             let (query, estimate) =
                 self.planned_once(name, |this| planned(this, PipelineBuilder::alone()))?;
             line.estimate.add_once(estimate);

@@ -180,7 +180,6 @@ impl Planner<'_> {
             keys,
             gives,
             shared: None,
-            is_repeatable: !entry.is_volatile,
             stops_early,
         };
         self.push_source(

@@ -84,6 +84,7 @@ fn step(step: &mut Step, live: &mut SlotSet, options: &Options) -> bool {
             add(live, rows.iter().flatten());
         }
         Step::Given { slots, .. } => remove(live, &*slots),
+        Step::Shared(scan) => remove(live, &scan.slots),
         Step::Unnest { lists, .. } => replace(live, lists),
         Step::Limit(limit) => {
             add(live, &limit.condition);

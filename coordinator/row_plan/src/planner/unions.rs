@@ -154,7 +154,6 @@ impl Planner<'_> {
             keys: Vec::new(),
             gives: slots.to_vec(),
             shared: slots.first().copied(),
-            is_repeatable: false,
             stops_early: false,
         };
         self.push_source(line, Step::Hash(Box::new(hash)), estimate.rows, slots.iter().copied());

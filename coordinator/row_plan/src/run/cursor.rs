@@ -18,8 +18,8 @@ use super::limit::Limiting;
 use super::nearest::Searching;
 use super::product::Product;
 use super::read::Reading;
+use super::shared::KeptReading;
 use super::sort::Sorting;
-use super::sources::GivenReading;
 use super::window::Windowing;
 use super::{Run, Stop};
 use crate::steps::{Stage, Step};
@@ -61,7 +61,7 @@ enum Work {
     Read(Box<Reading>),
     Search(Box<Searching>),
     Batch(Box<BatchReading>),
-    Given(Box<GivenReading>),
+    Kept(Box<KeptReading>),
     Compute(Box<Computing>),
     Apply(Box<Applying>),
     Limit(Box<Limiting>),
@@ -89,13 +89,26 @@ fn holds_rows_back(stage: &Stage) -> bool {
     matches!(stage.step, Step::Sort { .. } | Step::Aggregate { .. } | Step::Window(_))
 }
 
+impl Work {
+    /// That of a step which holds rows back, before its first ones.
+    fn holding_back(stage: &Stage, demand: &Demand, is_last: bool) -> Self {
+        match &stage.step {
+            Step::Aggregate { .. } => Self::Aggregate(Box::default()),
+            Step::Window(_) => Self::Window(Box::default()),
+            _ => Self::Sort(Box::new(Sorting::new(
+                demand.rows.filter(|_| demand.is_exact && is_last),
+            ))),
+        }
+    }
+}
+
 impl StageState {
     fn has_rows_left(&self) -> bool {
         let is_done = |work: &Work| match work {
             Work::Read(state) => state.is_done(),
             Work::Search(state) => state.is_done(),
             Work::Batch(state) => state.is_done(),
-            Work::Given(state) => state.is_done(),
+            Work::Kept(state) => state.is_done(),
             Work::Compute(state) => state.is_done(),
             Work::Apply(state) => state.is_done(),
             Work::Limit(state) => state.is_done(),
@@ -247,13 +260,7 @@ impl Run<'_> {
             }
             Input::Resume | Input::End => {}
         }
-        let work = work.get_or_insert_with(|| match &stage.step {
-            Step::Aggregate { .. } => Work::Aggregate(Box::default()),
-            Step::Window(_) => Work::Window(Box::default()),
-            _ => Work::Sort(Box::new(Sorting::new(
-                demand.rows.filter(|_| demand.is_exact && is_last),
-            ))),
-        });
+        let work = work.get_or_insert_with(|| Work::holding_back(stage, demand, is_last));
         Ok(match (&stage.step, work) {
             (Step::Read(read), Work::Read(state)) => {
                 Made::Product(self.read((stage, read), state, seeds, demand).await?)
@@ -264,8 +271,11 @@ impl Run<'_> {
             (Step::Batch(read), Work::Batch(state)) => {
                 Made::Product(Box::pin(self.batch_read(stage, read, state, seeds)).await?)
             }
-            (Step::Given { slots, .. }, Work::Given(state)) => {
-                Made::Product(state.next(stage, slots)?)
+            (Step::Given { name, slots }, Work::Kept(state)) => {
+                Made::Product(self.given(name, slots, state)?)
+            }
+            (Step::Shared(scan), Work::Kept(state)) => {
+                Made::Product(Box::pin(self.shared_scan(scan, state)).await?)
             }
             (Step::Apply(apply), Work::Apply(state)) => {
                 Made::Product(self.apply(apply, state).await?)
@@ -333,9 +343,7 @@ impl Run<'_> {
             Step::Append(append) => {
                 Work::Append(Box::new(self.begin_append(append, seeds, demand)?))
             }
-            Step::Given { name, .. } => {
-                Work::Given(Box::new(GivenReading::new(frame, self.execution.bound, name)?))
-            }
+            Step::Given { .. } | Step::Shared(_) => Work::Kept(Box::new(KeptReading::new(frame))),
             Step::Recursion(_) => Work::Recursion(Box::default()),
             step => {
                 return Ok(Some(match step {

@@ -4,8 +4,12 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, DynComparator, UInt32Array, make_comparator, new_null_array};
+use arrow::array::{
+    Array, ArrayRef, DynComparator, RecordBatch, RecordBatchOptions, UInt32Array, make_comparator,
+    new_null_array,
+};
 use arrow::compute::{SortOptions, concat};
+use arrow::datatypes::{Field, Schema};
 use arrow::row::{RowConverter, SortField};
 use logical::slots::Slot;
 use query::memory::batch_sizes::{column_bytes, fixed_width};
@@ -219,6 +223,14 @@ pub(super) fn take(column: &ArrayRef, rows: &UInt32Array) -> Result<ArrayRef, St
         )?;
     }
     Ok(arrow::compute::take(column, rows, None)?)
+}
+
+/// So many rows with these columns, in the form in which they can be kept.
+pub(super) fn batch_of(columns: Vec<ArrayRef>, rows: usize) -> Result<RecordBatch, Stop> {
+    let fields = columns.iter().map(|column| Field::new("", column.data_type().clone(), true));
+    let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+    let options = RecordBatchOptions::new().with_row_count(Some(rows));
+    Ok(RecordBatch::try_new_with_options(schema, columns, &options)?)
 }
 
 /// Makes bytes of rows like these, which are equal where all their values are.

@@ -1,7 +1,8 @@
 //! The hash join. Its table is built when the first row asks, and kept for the whole execution.
 //!
-//! If the table outgrows its memory, the body runs again for each frame of rows that ask, and only
-//! the rows with their keys are kept.
+//! If the table outgrows its memory, the rows spill. They are then read again for each frame of
+//! rows that ask, and only those with their keys are hashed. The body itself never runs twice,
+//! since it might give other rows.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -9,10 +10,12 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef};
 use arrow::row::{RowConverter, Rows as Keys};
+use common::error::Report;
 use logical::slots::Slot;
+use query::memory::KeptRows;
 
 use super::cursor::{Cursor, Demand};
-use super::frame::{Frame, Held, Rows, converter, position};
+use super::frame::{Frame, Held, Rows, batch_of, converter, position};
 use super::product::Product;
 use super::{Run, Stop};
 use crate::steps::{HashJoin, Stage};
@@ -24,6 +27,21 @@ const ENTRY_BYTES: usize = 64;
 pub(super) enum TableId {
     OfStage(usize),
     Shared(Slot),
+}
+
+/// The rows of a body that has run.
+#[derive(Clone)]
+pub(super) enum Built {
+    Table(Arc<HashTable>),
+    Spilled(Spilled),
+}
+
+/// Rows that do not fit into a table.
+#[derive(Clone)]
+pub(super) struct Spilled {
+    rows: KeptRows,
+    /// Of their columns.
+    slots: Vec<Slot>,
 }
 
 pub(super) struct HashTable {
@@ -69,6 +87,45 @@ impl HashTable {
     }
 }
 
+impl Spilled {
+    /// None yet. They will have the columns of this frame.
+    fn like(frame: &Frame) -> Self {
+        Self { rows: KeptRows::default(), slots: frame.columns.iter().map(|it| it.0).collect() }
+    }
+
+    fn push(&self, frame: &Frame) -> Result<(), Stop> {
+        let columns = self.slots.iter().map(|slot| frame.own(*slot).cloned());
+        let columns = columns.collect::<Option<_>>();
+        let columns = columns.ok_or_else(|| Report::internal("a hashed row lacks a column"))?;
+        Ok(self.rows.push(batch_of(columns, frame.len())?)?)
+    }
+
+    /// The table of the rows with some keys.
+    async fn table(
+        &self,
+        hash: &HashJoin,
+        converter: &RowConverter,
+        only: Option<&Keys>,
+    ) -> Result<Arc<HashTable>, Stop> {
+        let only: HashSet<&[u8]> =
+            only.into_iter().flat_map(Keys::iter).map(|it| it.data()).collect();
+        let (mut frames, mut held, mut done) = (Vec::new(), Held::default(), 0);
+        while let Some(batch) = self.rows.starting_at(done)? {
+            common::tasks::interrupt::check();
+            done += batch.num_rows();
+            let columns = self.slots.iter().copied().zip(batch.columns().iter().cloned()).collect();
+            let all = Frame { origins: vec![0; batch.num_rows()], columns };
+            let keys = keys_of(hash, converter, &all)?;
+            let wanted = (0..all.len()).filter(|row| only.contains(keys.row(*row).data()));
+            let frame = all.select(wanted.map(position).collect(), |_| true)?;
+            held.grow(frame.bytes() + frame.len() * ENTRY_BYTES)?;
+            frames.push(frame);
+            tokio::task::yield_now().await;
+        }
+        Ok(Arc::new(HashTable::new(hash, converter, Frame::concat(frames)?, held)?))
+    }
+}
+
 impl Run<'_> {
     pub(super) async fn hash_join(
         &mut self,
@@ -85,11 +142,11 @@ impl Run<'_> {
             .collect();
         let converter = converter(&types)?;
         if !self.shared.hashed.contains_key(&id) {
-            let table = self.build(hash, &converter, None).await?;
-            self.shared.hashed.insert(id, table);
+            let built = self.build(hash, &converter).await?;
+            self.shared.hashed.insert(id, built);
         }
         let whole = self.shared.hashed[&id].clone();
-        if whole.as_ref().is_some_and(|table| table.rows.len() == 0) {
+        if matches!(&whole, Built::Table(table) if table.rows.len() == 0) {
             return Ok(Product::default());
         }
         let asked: Vec<ArrayRef> = hash
@@ -99,8 +156,8 @@ impl Run<'_> {
             .collect::<Result<_, _>>()?;
         let keys = (!asked.is_empty()).then(|| converter.convert_columns(&asked)).transpose()?;
         let table = match whole {
-            Some(table) => table,
-            None => self.build(hash, &converter, keys.as_ref()).await?.ok_or(Stop::TooLarge)?,
+            Built::Table(table) => table,
+            Built::Spilled(spilled) => spilled.table(hash, &converter, keys.as_ref()).await?,
         };
         let strict = hash.keys.iter().zip(&asked).filter(|(key, _)| !key.nulls_are_equal);
         let nulls: Vec<_> = strict.filter_map(|(_, column)| column.logical_nulls()).collect();
@@ -124,33 +181,27 @@ impl Run<'_> {
         Ok(product)
     }
 
-    /// The table of the body's rows with some keys, or of all. `None` if all do not fit.
-    async fn build(
-        &mut self,
-        hash: &HashJoin,
-        converter: &RowConverter,
-        only: Option<&Keys>,
-    ) -> Result<Option<Arc<HashTable>>, Stop> {
-        let may_give_up = only.is_none() && hash.is_repeatable && !hash.keys.is_empty();
-        let only: Option<HashSet<&[u8]>> =
-            only.map(|keys| keys.iter().map(|key| key.data()).collect());
+    /// Runs the body. Without keys, its rows must fit into memory.
+    async fn build(&mut self, hash: &HashJoin, converter: &RowConverter) -> Result<Built, Stop> {
         let (mut cursor, mut frames, mut held) =
             (Cursor::new(Frame::unit(1), None), Vec::new(), Held::default());
-        while let Some(mut frame) = self.pull(&hash.rows.body, &mut cursor).await? {
-            if let Some(only) = &only {
-                let keys = keys_of(hash, converter, &frame)?;
-                let wanted = (0..frame.len()).filter(|row| only.contains(keys.row(*row).data()));
-                frame = frame.select(wanted.map(position).collect(), |_| true)?;
-            }
-            let bytes =
-                frame.bytes() + frame.len() * ENTRY_BYTES * usize::from(!hash.keys.is_empty());
-            if !may_give_up {
-                held.grow(bytes)?;
-            } else if !held.try_grow(bytes) {
-                return Ok(None);
+        while let Some(frame) = self.pull(&hash.rows.body, &mut cursor).await? {
+            if hash.keys.is_empty() {
+                held.grow(frame.bytes())?;
+            } else if !held.try_grow(frame.bytes() + frame.len() * ENTRY_BYTES) {
+                // The memory is given back afterwards, so that the rows go to the file.
+                let spilled = Spilled::like(&frame);
+                frames.into_iter().chain([frame]).try_for_each(|frame| spilled.push(&frame))?;
+                drop(held);
+                while let Some(frame) = self.pull(&hash.rows.body, &mut cursor).await? {
+                    spilled.push(&frame)?;
+                }
+                spilled.rows.finish()?;
+                return Ok(Built::Spilled(spilled));
             }
             frames.push(frame);
         }
-        Ok(Some(Arc::new(HashTable::new(hash, converter, Frame::concat(frames)?, held)?)))
+        let table = HashTable::new(hash, converter, Frame::concat(frames)?, held)?;
+        Ok(Built::Table(Arc::new(table)))
     }
 }

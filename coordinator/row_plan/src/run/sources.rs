@@ -1,12 +1,10 @@
-//! The steps whose rows are in the statement itself: VALUES, given rows, and the elements of lists.
+//! The steps whose rows are in the statement itself: VALUES, and the elements of lists.
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, AsArray, ListArray, RecordBatch, UInt32Array};
-use arrow::compute::{concat, interleave};
+use arrow::array::{Array, ArrayRef, AsArray, ListArray, UInt32Array};
+use arrow::compute::interleave;
 use common::columns::array_from;
-use common::error::Report;
-use logical::LogicalQuery;
 use logical::slots::Slot;
 
 use super::frame::{Frame, Rows, position, take};
@@ -14,44 +12,6 @@ use super::product::Product;
 use super::{Run, Stop};
 use crate::expression::Expression;
 use crate::listed::ListedColumn;
-use crate::steps::Stage;
-
-/// The batches of given rows that are still to be paired with the rows that ask.
-pub(super) struct GivenReading {
-    input: Frame,
-    /// The last first.
-    batches: Vec<RecordBatch>,
-}
-
-impl GivenReading {
-    pub(super) fn new(input: Frame, query: &LogicalQuery, name: &str) -> Result<Self, Stop> {
-        let batches =
-            query.given(name).ok_or_else(|| Report::internal("a plan lacks its given rows"))?;
-        Ok(Self { input, batches: batches.iter().rev().cloned().collect() })
-    }
-
-    pub(super) fn is_done(&self) -> bool {
-        self.batches.is_empty()
-    }
-
-    /// One row is paired batch by batch, and several with all batches at once.
-    pub(super) fn next(&mut self, stage: &Stage, slots: &[Slot]) -> Result<Product, Stop> {
-        let batches = self.batches.split_off(if self.input.len() == 1 {
-            self.batches.len().saturating_sub(1)
-        } else {
-            0
-        });
-        let (count, mut inner) = (batches.iter().map(RecordBatch::num_rows).sum(), Vec::new());
-        for (at, slot) in
-            slots.iter().enumerate().filter(|(_, slot)| count > 0 && stage.is_live(**slot))
-        {
-            let parts: Vec<&dyn Array> =
-                batches.iter().rev().map(|batch| batch.column(at).as_ref()).collect();
-            inner.push((*slot, concat(&parts)?));
-        }
-        Ok(Product::crossed(self.input.clone(), inner, count))
-    }
-}
 
 impl Run<'_> {
     pub(super) fn values(

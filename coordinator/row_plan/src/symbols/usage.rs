@@ -155,6 +155,7 @@ impl<'a> Usage<'a> {
             }
             Relation::Compound { slots, .. }
             | Relation::Given { slots, .. }
+            | Relation::Shared { slots, .. }
             | Relation::Provided { slots, .. } => self.made.extend(slots),
             Relation::Recursion { start, step, slots, lists, .. } => {
                 self.query(start);

@@ -1,5 +1,4 @@
-//! The WITH queries that are in scope. Each is compiled again where it is used, so that its columns
-//! have names of their own there.
+//! The WITH queries that are in scope, and what a reference to each stands for.
 
 use std::rc::Rc;
 
@@ -7,7 +6,7 @@ use tree::{ItemId, With};
 
 use crate::context::environment::Environment;
 use crate::context::plan::PlanColumn;
-use crate::context::relation::Output;
+use crate::context::relation::{Output, Relation};
 
 /// One WITH query.
 pub(crate) struct Cte<'a> {
@@ -17,13 +16,16 @@ pub(crate) struct Cte<'a> {
 
 /// What a WITH query's name stands for.
 pub(crate) enum CteBody {
-    /// Its query.
+    /// Its query, which is compiled again.
     Query,
-    /// A query that is carried out by itself: its rows, under this name.
+    /// The same, but no condition from outside enters it.
+    Fenced,
+    /// A read of its query, which runs once for the statement and has so many levels.
+    Shared { read: Box<Relation>, levels: usize },
+    /// A correlated query, whose rows are kept in an array for each outer row.
+    Kept { array: Box<functions::typed_expr::TypedExpr>, columns: Vec<Output> },
+    /// A change that is carried out by itself: its rows, under this name.
     Part { rows: String, columns: Vec<Output> },
-    /// A query whose rows are kept in this array.
-    Kept(Box<functions::typed_expr::TypedExpr>),
-
     /// Inside a recursive query: the lists of its working table.
     WorkTable { lists: Vec<PlanColumn>, columns: Vec<Output> },
 }

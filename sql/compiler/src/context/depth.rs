@@ -31,6 +31,22 @@ impl Depth {
         compiled
     }
 
+    /// Compiles a query that is read elsewhere, and also returns how many levels it has.
+    pub(crate) fn measured<T>(&self, compile: impl FnOnce() -> Result<T>) -> Result<(T, usize)> {
+        let outside = self.deepest.replace(self.open.get());
+        let compiled = compile();
+        let levels = self.deepest.replace(outside) - self.open.get();
+        Ok((compiled?, levels))
+    }
+
+    /// Counts a read of such a query.
+    pub(crate) fn read(&self, levels: usize) -> Result<()> {
+        self.nested(|| {
+            self.deepest.update(|own| own + levels.saturating_sub(2));
+            self.deepen()
+        })
+    }
+
     /// Counts a new level above all that the current query has so far.
     pub(crate) fn deepen(&self) -> Result<()> {
         self.deepest.update(|levels| levels + 1);

@@ -71,7 +71,7 @@ pub(crate) fn outer_reference(column: &ScopeColumn, scope: &Scope) -> Expr {
     outer.map_or_else(|_| column.value.expr.clone(), |outer| outer.data)
 }
 
-fn reference_to(column: &Column, arrow: DataType) -> Expr {
+pub(crate) fn reference_to(column: &Column, arrow: DataType) -> Expr {
     Expr::OuterReferenceColumn(
         Arc::new(Field::new(column.name.clone(), arrow, true)),
         column.clone(),

@@ -102,6 +102,17 @@ impl Compiler<'_> {
     ) -> Result<TypedExpr> {
         let left = self.row_entries(left, env)?;
         match right {
+            // Both `<` and `=` are asked of each entry but the last.
+            Compared::Row(row)
+                if !operator.user_defined.is_empty()
+                    && left.len() > 1
+                    && !matches!(&*operator.symbol, "=" | "<>") =>
+            {
+                let (width, entries) = (left.len(), [left, self.all(row, env)?].concat());
+                self.over_operands(entries, env, |entries| {
+                    self.compare_rows(&entries[..width], operator, &entries[width..])
+                })
+            }
             Compared::Row(row) => self.compare_rows(&left, operator, &self.all(row, env)?),
             Compared::Only(query) => {
                 self.compare_rows(&left, operator, &self.row_subquery(query, env)?)
@@ -320,7 +331,9 @@ impl Compiler<'_> {
                 direct => return Ok(direct?),
             }
         }
-        self.over_elements(value, operator, array, all, env)
+        self.over_operands(vec![value, array], env, |mut both| {
+            self.over_elements(both.remove(0), operator, both.remove(0), all, env)
+        })
     }
 
     pub(crate) fn cast_to(&self, value: TypedExpr, ty: SqlType) -> Result<TypedExpr> {

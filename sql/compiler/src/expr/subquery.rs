@@ -20,6 +20,7 @@ use crate::context::placeholders::has_set;
 use crate::context::plan::Plan;
 use crate::context::relation::Relation;
 use crate::error::{CompileError, Result};
+use crate::operators::once::Sharing;
 
 /// The rows that decide a quantified comparison: those of which the operator says this.
 #[derive(Clone, Copy)]
@@ -200,7 +201,10 @@ impl Compiler<'_> {
         // The left side of each outer row must meet the same rows.
         let has_effects = self.has_effects(&relation.plan.relation);
         if has_effects {
-            relation.plan = self.materialized(relation.plan);
+            relation.plan = match relation.plan.is_correlated() {
+                true => self.materialized(relation.plan),
+                false => self.shared(relation.plan, Sharing::default())?,
+            };
         }
         let inner = left
             .iter()

@@ -1,8 +1,11 @@
 //! Window functions, and the windows that WINDOW and OVER define.
 
+use std::cell::RefCell;
+
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
@@ -73,8 +76,27 @@ impl Compiler<'_> {
             &cx,
             WindowCall { function: call, partition_by, order_by, frame, sought, exclusion },
         )?;
-        let expr = take_windows(bound.expr.clone(), &collected.windows)?;
+        let expr = self.take_windows(bound.expr.clone(), &collected.windows)?;
         Ok(TypedExpr { expr, ..bound })
+    }
+
+    /// Moves the window functions of an expression to the list; placeholders stand for them. Equal
+    /// calls share an entry, unless they are volatile.
+    fn take_windows(&self, expr: Expr, list: &RefCell<Vec<Expr>>) -> Result<Expr> {
+        let first = list.borrow().len();
+        let taken = expr.transform_down(|part| {
+            if !matches!(part, Expr::WindowFunction(_)) {
+                return Ok(Transformed::no(part));
+            }
+            let (mut list, from) =
+                (list.borrow_mut(), if self.is_volatile(&part) { first } else { 0 });
+            let at = (from..list.len()).find(|at| list[*at] == part).unwrap_or_else(|| {
+                list.push(part);
+                list.len() - 1
+            });
+            Ok(Transformed::new(placeholder(WINDOW, at), true, TreeNodeRecursion::Jump))
+        })?;
+        Ok(taken.data)
     }
 
     /// PARTITION BY and ORDER BY.
@@ -192,6 +214,7 @@ impl Compiler<'_> {
                 CompileError::new(SqlState::INVALID_COLUMN_REFERENCE, message),
             ));
         }
+        let cast = self.once(cast)?;
         if has_subquery(&cast.expr) {
             return Ok(cast);
         }
@@ -239,21 +262,4 @@ fn is_empty(frame: &WindowFrame) -> bool {
         }
         _ => false,
     }
-}
-
-/// Moves the window functions of an expression to the list; placeholders stand for them.
-fn take_windows(expr: Expr, list: &std::cell::RefCell<Vec<Expr>>) -> Result<Expr> {
-    use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-    let taken = expr.transform_down(|e| {
-        if !matches!(e, Expr::WindowFunction(_)) {
-            return Ok(Transformed::no(e));
-        }
-        let mut list = list.borrow_mut();
-        let at = list.iter().position(|w| *w == e).unwrap_or_else(|| {
-            list.push(e);
-            list.len() - 1
-        });
-        Ok(Transformed::new(placeholder(WINDOW, at), true, TreeNodeRecursion::Jump))
-    })?;
-    Ok(taken.data)
 }

@@ -76,7 +76,13 @@ impl Compiler<'_> {
     pub(crate) fn materialized(&self, mut plan: Plan) -> Plan {
         let (slots, outputs) = plan.columns.iter_mut().map(|it| self.own_slot(it)).unzip();
         let query = Query { relation: plan.relation, outputs };
-        let rows = Subquery { query, needs: SlotSet::new(), has_effects: false, may_fail: false };
+        let rows = Subquery {
+            query,
+            needs: SlotSet::new(),
+            has_effects: false,
+            may_fail: false,
+            is_per_row: false,
+        };
         Plan { relation: rows.materialized(slots, &mut self.slots.borrow_mut()), ..plan }
     }
 

@@ -94,9 +94,12 @@ impl Compiler<'_> {
         Ok(Some(rows))
     }
 
-    /// Whether rows have an order without having keys: those of a sorted locking query or of a
-    /// user-defined function, and the sets of a sorted page.
+    /// Whether rows have an order without having keys: those of a sorted locking or shared query or
+    /// of a user-defined function, and the sets of a sorted page.
     fn arrives_in_order(&self, relation: &Relation) -> Result<bool> {
+        if let Relation::Shared { rows, .. } = relation {
+            return Ok(rows.is_sorted);
+        }
         if let Relation::Given { name, .. } = relation {
             let query = locking_number(name)
                 .and_then(|number| Some(self.locking.borrow().get(number)?.plan.clone()));

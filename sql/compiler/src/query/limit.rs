@@ -26,6 +26,9 @@ impl Compiler<'_> {
         if fetch.is_none() && skip.is_none() {
             return Ok(relation);
         }
+        if fetch.is_none() && skip == Some(lit(0_i64)) {
+            return Ok(Relation { plan: self.fenced(relation.plan), ..relation });
+        }
         let with_ties = query.with_ties;
         let is_computed = |count: &Option<Expr>| {
             count.as_ref().is_some_and(|e| crate::context::needs_plan(e) || e.contains_outer())
@@ -114,9 +117,8 @@ impl Compiler<'_> {
         if !value.expr.is_volatile() {
             return Ok(value);
         }
-        let ty = value.ty;
-        let query = self.only_column(one_row(), value)?;
-        Ok(TypedExpr::new(self.scalar(query.plan), ty))
+        let query = self.only_column(one_row(), value.clone())?;
+        Ok(TypedExpr { expr: self.scalar(query.plan), ..value })
     }
 }
 

@@ -1,14 +1,16 @@
-//! WITH queries that run once, however often they are read.
+//! How often a WITH query runs. [`Compiler::cte_body`] decides that for all WITH clauses.
 //!
-//! A WITH query is compiled again wherever it is named, and becomes a part of the plan there. Two
-//! kinds cannot be. A change of rows is carried out by itself, once and to the end, and its rows
-//! are given to the plans that name it. The rows of a query that answers something else each time
-//! are kept in an array, beside which the rest runs; where a statement has several plans, that
-//! query is carried out by itself too.
+//! | the WITH query | a reference to it is |
+//! | --- | --- |
+//! | changes rows | a scan of the rows of a part, which is carried out by itself and to the end |
+//! | is read once, or is NOT MATERIALIZED | its query, compiled again |
+//! | the same, but it is MATERIALIZED or volatile | that behind a fence, which no condition passes |
+//! | is read twice; or is MATERIALIZED or volatile, and its reader may run twice | a read of a [shared query](logical::shared) |
+//! | the same, but it names columns of an enclosing query | the elements of an array of its rows, unless each reader would compute the same |
 //!
-//! A WITH query that is read more than once and is built of many references to others is kept in
-//! the same way. Otherwise a chain of queries that each read the one before twice would double the
-//! plan at each link.
+//! A WITH query that is read more than once and is built of many references to others is shared
+//! even if it is NOT MATERIALIZED. Otherwise a chain of queries that each read the one before twice
+//! would double the plan at each link.
 //!
 //! A locking query runs once wherever it is compiled ([`crate::bound::LockingOrigin`]). One that
 //! was bound only to be checked or measured does not run.
@@ -20,24 +22,28 @@ use common::error::Report;
 use common::types::SqlType;
 use datafusion::logical_expr::{Expr, JoinType, lit};
 use functions::collation::Derivation;
+use functions::effects::{has_subquery, is_required_row};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use tree::{Body, Compared, Expr as Tree, ItemId, Kind, Node, Query, SourceKind, With};
 
-use crate::bound::{BoundPart, BoundParts, BoundQuery, BoundStatement};
+use crate::bound::{BoundPart, BoundParts, BoundStatement};
 use crate::context::Compiler;
 use crate::context::ctes::{Cte, CteBody, Ctes};
 use crate::context::environment::Environment;
 use crate::context::outer_references::outer_reference;
-use crate::context::plan::one_row;
+use crate::context::plan::{Plan, one_row};
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::Scope;
 use crate::error::Result;
+use crate::operators::once::Sharing;
 use crate::query::from_clause::scope_columns;
 
 /// Expansions of other WITH queries and views from which a WITH query is computed once rather than
 /// at each reference.
 const LARGE_EXPANSIONS: usize = 60;
+/// A deeper WITH query is never copied. Each link of a long chain would examine all before it.
+const COPIED_LEVELS_MAX: usize = 16;
 
 impl Compiler<'_> {
     /// A query as a statement; its body may be a change.
@@ -72,33 +78,9 @@ impl Compiler<'_> {
         outer: Option<&Environment<'_>>,
         seen: Option<&Ctes<'_>>,
     ) -> Result<Relation> {
-        let mut ctes = Ctes::of_clause(with, seen, outer);
-        let (mut arrays, reads) = (Vec::new(), Reads::of(query, outer.is_some()));
-        for cte in std::mem::take(&mut ctes.queries) {
-            let locking = self.locking.borrow().len();
-            // Nothing else would find its faults.
-            if reads.count(cte.tree) == 0 {
-                self.cte_relation(&cte, &ctes)?;
-            }
-            let is_shared = reads.count(cte.tree) > 1 || reads.is_repeated(cte.tree);
-            let shared = is_shared.then(|| self.measured_cte(&cte, &ctes)).transpose()?;
-            let Some((relation, _)) = shared
-                .filter(|(shared, is_large)| self.is_kept(cte.tree, &reads, shared, *is_large))
-            else {
-                self.locking.borrow_mut().truncate(locking);
-                ctes.queries.push(cte);
-                continue;
-            };
-            let array =
-                self.only_column(one_row(), self.array_of_rows(self.as_rows(relation)?)?)?;
-            let column = scope_columns(&array).swap_remove(0);
-            let body = CteBody::Kept(Box::new(TypedExpr {
-                expr: outer_reference(&column, &Scope::default()),
-                ..column.value
-            }));
-            ctes = ctes.with(Cte { tree: cte.tree, body });
-            arrays.push(array.plan);
-        }
+        let mut arrays = Vec::new();
+        let ctes =
+            self.with_queries(Ctes::of_clause(with, seen, outer), query, Some(&mut arrays))?;
         arrays.into_iter().try_rfold(self.query_body(query, outer, Some(&ctes))?, |body, array| {
             self.project(
                 self.join_plan(array, body.plan, JoinType::Inner, lit(true))?,
@@ -107,37 +89,102 @@ impl Compiler<'_> {
         })
     }
 
-    /// Whether a WITH query must be computed once, and not where it is read.
-    fn is_kept(&self, cte: &tree::Cte, reads: &Reads, rows: &Relation, is_large: bool) -> bool {
-        if reads.count(cte) > 1 {
-            return is_large || rows.plan.is_volatile();
+    /// Decides how the queries of the WITH clause of `whole` are read. The caller joins its rows
+    /// with the `arrays`, if it can.
+    pub(crate) fn with_queries<'t>(
+        &self,
+        mut ctes: Ctes<'t>,
+        whole: &Query,
+        mut arrays: Option<&mut Vec<Plan>>,
+    ) -> Result<Ctes<'t>> {
+        let reads = Reads::of(whole, ctes.around.is_some());
+        for cte in std::mem::take(&mut ctes.queries) {
+            let body = self.cte_body(cte.tree, &ctes, &reads, arrays.as_deref_mut())?;
+            ctes.queries.push(Rc::new(Cte { tree: cte.tree, body }));
         }
-        let is_volatile = |part: &Expr| part.is_volatile_node() && self.is_volatile(part);
-        reads.is_repeated(cte) && rows.plan.clone().into_query().has_part(is_volatile)
+        Ok(ctes)
     }
 
-    /// A reference to a WITH query, and whether it is too large to repeat.
-    fn measured_cte(&self, cte: &Rc<Cte<'_>>, seen: &Ctes<'_>) -> Result<(Relation, bool)> {
-        let before = self.expansions.get();
-        let relation = self.cte_relation(cte, seen)?;
-        Ok((relation, self.expansions.get() - before >= LARGE_EXPANSIONS))
-    }
-
-    /// A WITH query calls its volatile functions for all its rows, whichever its reader keeps. So
-    /// it gets a limit without a count, which no condition passes.
-    pub(super) fn with_all_effects(&self, mut rows: Relation) -> Relation {
-        if self.has_effects(&rows.plan.relation) {
-            let input = Box::new(rows.plan.relation.take());
-            rows.plan.relation =
-                logical::relation::Relation::Limit { input, skip: None, fetch: None };
+    /// See the module. The query is compiled here unless it has one reader that runs once; for one
+    /// without readers, nothing else would find its faults.
+    fn cte_body(
+        &self,
+        tree: &tree::Cte,
+        seen: &Ctes<'_>,
+        reads: &Reads,
+        arrays: Option<&mut Vec<Plan>>,
+    ) -> Result<CteBody> {
+        let (count, is_asked) = (reads.count(tree), tree.is_materialized == Some(true));
+        let in_place = if is_asked { CteBody::Fenced } else { CteBody::Query };
+        if count == 1 && !reads.may_repeat(tree) {
+            return Ok(in_place);
         }
-        rows
+        let (locking, expansions) = (self.locking.borrow().len(), self.expansions.get());
+        let (rows, levels) = self.depth.measured(|| self.cte_query(tree, seen))?;
+        let is_large = self.expansions.get() - expansions >= LARGE_EXPANSIONS
+            && (count > 1 || reads.in_expressions.contains(&tree.item.id));
+        let query = rows.plan.clone().into_query();
+        let is_volatile = |part: &Expr| {
+            part.is_volatile_node() && !is_required_row(part) && self.is_volatile(part)
+        };
+        let is_read_twice = count > 1 && tree.is_materialized.is_none();
+        let runs_once =
+            count > 0 && (is_asked || is_read_twice || is_large || query.has_part(is_volatile));
+        let is_deterministic = runs_once
+            && levels <= COPIED_LEVELS_MAX
+            && query.is_deterministic(&self.slots.borrow());
+        let may_copy = is_deterministic && !is_large;
+        // Nothing is gained by sharing one row of plain values, or rows that are locked beforehand.
+        let is_plain = query.relation.is_unit() && !query.outputs.iter().any(has_subquery)
+            || self.locking.borrow().len() > locking;
+        let body = match (rows.plan.is_correlated(), arrays) {
+            _ if !runs_once => CteBody::Query,
+            _ if may_copy && is_plain => in_place,
+            (false, _) => {
+                let read =
+                    self.shared_cte(rows, is_deterministic && !is_asked, reads.spans_plans)?;
+                return Ok(CteBody::Shared { read: Box::new(read), levels });
+            }
+            (true, Some(arrays)) if !may_copy => return self.kept_cte(rows, arrays),
+            (true, _) => CteBody::Fenced,
+        };
+        self.locking.borrow_mut().truncate(locking);
+        Ok(body)
     }
 
-    /// The rows of an array of them.
-    pub(crate) fn kept_relation(&self, array: &TypedExpr) -> Result<Relation> {
+    fn shared_cte(&self, rows: Relation, may_inline: bool, spans_plans: bool) -> Result<Relation> {
+        let Relation { plan, columns } = self.project(rows.plan, rows.columns)?;
+        let is_sorted = self.keyed_plan(&plan)?.is_some();
+        let sharing = Sharing { may_inline: may_inline && !is_sorted, is_sorted, spans_plans };
+        Ok(Relation { plan: self.shared(self.in_inherited_order(plan, false)?, sharing)?, columns })
+    }
+
+    fn kept_cte(&self, rows: Relation, arrays: &mut Vec<Plan>) -> Result<CteBody> {
+        let columns = rows.columns.clone();
+        let row = self.only_column(one_row(), self.array_of_rows(self.as_rows(rows)?)?)?;
+        let column = scope_columns(&row).swap_remove(0);
+        let array = TypedExpr { expr: outer_reference(&column, &Scope::default()), ..column.value };
+        arrays.push(row.plan);
+        Ok(CteBody::Kept { array: Box::new(array), columns })
+    }
+
+    /// A WITH query calls its volatile functions for all its rows, whichever its reader keeps.
+    pub(super) fn with_all_effects(&self, rows: Relation) -> Relation {
+        match self.has_effects(&rows.plan.relation) {
+            true => Relation { plan: self.fenced(rows.plan), ..rows },
+            false => rows,
+        }
+    }
+
+    /// The rows of an array of them, which has these columns.
+    pub(crate) fn kept_relation(&self, array: &TypedExpr, columns: &[Output]) -> Result<Relation> {
         let rows = self.elements_of(array.clone())?;
-        self.project(rows.plan, crate::expr::rows::row_outputs(&rows.columns[0].value)?)
+        let fields = crate::expr::rows::row_outputs(&rows.columns[0].value)?.into_iter();
+        let outputs = fields.zip(columns).map(|(field, own)| Output {
+            value: field.value.collated(own.value.collation),
+            ..own.clone()
+        });
+        self.project(rows.plan, outputs.collect())
     }
 
     /// INSERT, UPDATE, DELETE or MERGE; `None` for a query.
@@ -155,17 +202,10 @@ impl Compiler<'_> {
     fn statement_ctes<'t>(&self, with: &'t With, whole: &Query) -> Result<Ctes<'t>> {
         let (mut ctes, reads) = (Ctes::of_clause(with, None, None), Reads::of(whole, false));
         for cte in std::mem::take(&mut ctes.queries) {
-            let (tree, locking) = (cte.tree, self.locking.borrow().len());
-            let body = if tree.query.is_dml() {
-                self.change_part(tree, &ctes, reads.count(tree) == 0)?
-            } else {
-                let (relation, is_large) = self.measured_cte(&cte, &ctes)?;
-                if self.is_kept(tree, &reads, &relation, is_large) {
-                    self.query_part(relation)?
-                } else {
-                    self.locking.borrow_mut().truncate(locking);
-                    CteBody::Query
-                }
+            let tree = cte.tree;
+            let body = match tree.query.is_dml() {
+                true => self.change_part(tree, &ctes, reads.count(tree) == 0)?,
+                false => self.cte_body(tree, &ctes, &reads, None)?,
             };
             ctes.queries.push(Rc::new(Cte { tree, body }));
         }
@@ -181,7 +221,8 @@ impl Compiler<'_> {
         let nested;
         let ctes = match &tree.query.with {
             Some(with) => {
-                nested = Ctes::of_clause(with, Some(seen), None);
+                nested =
+                    self.with_queries(Ctes::of_clause(with, Some(seen), None), &tree.query, None)?;
                 &nested
             }
             None => seen,
@@ -205,23 +246,6 @@ impl Compiler<'_> {
         let outputs: Option<Vec<Output>> = outputs.map(Iterator::collect);
         self.parts.borrow_mut().push(BoundPart { rows: rows.clone(), types, statement, is_unread });
         Ok(CteBody::Part { rows, columns: outputs.unwrap_or_default() })
-    }
-
-    fn query_part(&self, relation: Relation) -> Result<CteBody> {
-        let relation = self.in_own_form(relation)?;
-        let columns = relation.output_columns();
-        let types = columns.iter().map(|c| c.ty).collect();
-        let statement = BoundStatement::Query {
-            query: BoundQuery { plan: self.finished(relation.plan), columns },
-        };
-        let rows = self.unique("part");
-        self.parts.borrow_mut().push(BoundPart {
-            rows: rows.clone(),
-            types,
-            statement,
-            is_unread: false,
-        });
-        Ok(CteBody::Part { rows, columns: relation.columns })
     }
 
     /// All columns in the form that their types say.
@@ -254,19 +278,23 @@ fn has_several_plans(query: &Query) -> bool {
 
 /// How often a query may read each of its WITH queries.
 struct Reads {
+    /// The references to each.
     counts: HashMap<ItemId, usize>,
-    /// Those that a correlated query or a recursive term reads, which may run any number of times.
+    /// Those that a subquery in an expression reads, of which a plan may have several copies.
+    in_expressions: HashSet<ItemId>,
+    /// Those that a correlated query, a recursive term or a NOT MATERIALIZED query reads, which may
+    /// run any number of times.
     repeated: HashSet<ItemId>,
+    /// Whether the readers may be in different plans.
+    spans_plans: bool,
 }
 
 impl Reads {
-    /// A read in a subquery that may run for each row counts twice. Only a query that
-    /// `is_nested` can itself be correlated.
+    /// Only a query that `is_nested` can itself be correlated.
     fn of<'t>(whole: &'t Query, is_nested: bool) -> Self {
-        let repeated = |tree: &'t Tree| match &tree.kind {
+        let subquery = |tree: &'t Tree| match &tree.kind {
             Kind::Subquery(query) | Kind::Exists(query) | Kind::ArrayQuery(query) => Some(&**query),
             Kind::Comparison(it) => match &it.right {
-                Compared::Any(_) if it.operator.symbol == "=" => None,
                 Compared::Only(query) | Compared::Any(query) | Compared::All(query) => {
                     Some(&**query)
                 }
@@ -275,23 +303,33 @@ impl Reads {
             _ => None,
         };
         let mut counts = HashMap::new();
-        let subqueries = Node::Query(whole).expressions().filter_map(repeated);
-        for id in subqueries.chain([whole]).flat_map(ctes_read_by) {
+        for id in ctes_read_by(whole) {
             *counts.entry(id).or_default() += 1;
         }
+        let subqueries = Node::Query(whole).expressions().filter_map(subquery);
         let queries = || Node::Query(whole).queries();
         let correlated = queries().skip(usize::from(!is_nested)).filter(|it| is_correlated(it));
         let ctes = queries().filter_map(|query| query.with.as_ref()).flat_map(|it| &it.queries);
-        let terms = ctes.filter_map(recursive_term);
-        Self { counts, repeated: correlated.chain(terms).flat_map(ctes_read_by).collect() }
+        Self {
+            counts,
+            in_expressions: subqueries.flat_map(ctes_read_by).collect(),
+            repeated: correlated
+                .chain(ctes.filter_map(repeated_part))
+                .flat_map(ctes_read_by)
+                .collect(),
+            spans_plans: queries().any(has_several_plans),
+        }
     }
 
+    /// The references to it, without that of a recursive query to itself.
     fn count(&self, cte: &tree::Cte) -> usize {
-        self.counts.get(&cte.item.id).copied().unwrap_or(0)
+        let all = self.counts.get(&cte.item.id).copied().unwrap_or(0);
+        all.saturating_sub(usize::from(cte.is_recursive))
     }
 
-    fn is_repeated(&self, cte: &tree::Cte) -> bool {
-        self.repeated.contains(&cte.item.id)
+    /// Whether one reference may stand for several reads.
+    fn may_repeat(&self, cte: &tree::Cte) -> bool {
+        self.repeated.contains(&cte.item.id) || self.in_expressions.contains(&cte.item.id)
     }
 }
 
@@ -303,8 +341,10 @@ fn ctes_read_by(query: &Query) -> impl Iterator<Item = ItemId> {
     })
 }
 
-fn recursive_term(cte: &tree::Cte) -> Option<&Query> {
+/// What may run more than once of a WITH query.
+fn repeated_part(cte: &tree::Cte) -> Option<&Query> {
     match &cte.query.body {
+        _ if cte.is_materialized == Some(false) => Some(&cte.query),
         Body::SetOperations { others, .. } if cte.is_recursive => Some(&others.last()?.right),
         _ => None,
     }

@@ -19,6 +19,7 @@ impl Compiler<'_> {
         };
         let (SetOperation { all, right, .. }, around) = (&others[0], seen.around);
         let own = tree.query.with.as_ref().map(|with| Ctes::of_clause(with, Some(seen), around));
+        let own = own.map(|own| self.with_queries(own, &tree.query, None)).transpose()?;
         let seen = own.as_ref().unwrap_or(seen);
         // The step may compute numbers in another form than the start.
         let mut start = self.in_own_form(self.with_added_columns(

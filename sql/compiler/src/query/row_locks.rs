@@ -54,7 +54,7 @@ impl Compiler<'_> {
         let own;
         let ctes = match &query.with {
             Some(with) => {
-                own = Ctes::of_clause(with, ctes, outer);
+                own = self.with_queries(Ctes::of_clause(with, ctes, outer), query, None)?;
                 Some(&own)
             }
             None => ctes,

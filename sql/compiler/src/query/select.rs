@@ -22,6 +22,8 @@ use crate::context::scope::Scope;
 use crate::context::sort_keys::sorted_by;
 use crate::error::{CompileError, Result};
 use crate::expr::positions::at_beginning;
+use crate::operators::groups::window_of;
+use crate::operators::repeated_arguments::replace;
 use crate::query::after_locks::LateColumns;
 use crate::query::grouping::Grouping;
 use crate::query::row_order::needs_order;
@@ -145,6 +147,7 @@ impl Compiler<'_> {
         }
         if !parts.windows.is_empty() {
             let results;
+            plan = self.with_shared_keys(plan, &mut parts)?;
             (plan, results) = self.windows(plan, std::mem::take(&mut parts.windows))?;
             parts.rewrite(|value| replace_placeholders(value, WINDOW, &results))?;
         }
@@ -277,7 +280,10 @@ impl Compiler<'_> {
         let mut items = Vec::new();
         for item in order {
             let (descending, nulls_first) = (item.descending, item.nulls_first);
-            let bound = self.order_item(&item.value, &outputs, env)?;
+            let bound = match same_output(select, &item.value) {
+                Some(at) => OrderItem::Output(at),
+                None => self.order_item(&item.value, &outputs, env)?,
+            };
             let value = bound.value(&outputs);
             resolve::check_order(value.ty)
                 .map_err(|error| at_beginning(&item.value, error.into()))?;
@@ -309,6 +315,29 @@ impl Compiler<'_> {
             sets: Vec::new(),
             exported: Vec::new(),
         })
+    }
+
+    /// Computes a volatile output that is also a key of a window, once for both.
+    fn with_shared_keys(&self, mut plan: Plan, parts: &mut Expressions) -> Result<Plan> {
+        for output in parts.outputs.iter_mut().filter(|it| self.is_volatile(&it.value.expr)) {
+            let value = output.value.expr.clone();
+            let forms = [
+                resolve::sort_key_expr(&self.cx(), output.value.clone()),
+                resolve::group_key_expr(&self.cx(), output.value.clone()),
+            ];
+            let is_in = |key: &Expr| forms.iter().flatten().any(|form| form.expr == *key);
+            let is_key = |call: &Expr| {
+                let (partition, order) = window_of(call);
+                partition.iter().chain(order.iter().map(|key| &key.expr)).any(is_in)
+            };
+            if parts.windows.iter().any(is_key) {
+                plan = self.as_column(plan, &mut output.value.expr)?;
+                for call in parts.windows.iter_mut().filter(|call| is_key(call)) {
+                    replace(call, &value, &output.value.expr)?;
+                }
+            }
+        }
+        Ok(plan)
     }
 
     /// An ORDER BY item means an output column by name or number, or else an expression over the
@@ -374,4 +403,11 @@ impl Expressions {
         }
         Ok(())
     }
+}
+
+/// The output that is written like a sort key with an aggregate or a window function. Their
+/// compiled forms would differ if the call is volatile.
+fn same_output(select: &Select, key: &Tree) -> Option<usize> {
+    let has_calls = key.parts().any(|part| matches!(part.kind, Kind::Aggregate(_)));
+    select.outputs.iter().position(|it| has_calls && it.value == *key)
 }

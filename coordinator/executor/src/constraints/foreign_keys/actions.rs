@@ -21,7 +21,7 @@ use txn::transaction::row_watch::RowWatch;
 
 use super::ATTEMPTS_MAX;
 use super::children::{self, Child, RemovedParent};
-use crate::execute::attempt::begin_watch;
+use crate::execute::attempt::{begin_watch, snapshot_for_functions};
 use crate::locks::lock_rows::lock_rows;
 use crate::routine_calls::with_calls;
 use crate::session::{SessionState, definer};
@@ -76,12 +76,10 @@ pub(super) async fn carry_out(
         let deletes = *action == ReferentialAction::Cascade && new.is_none();
         let event = if deletes { Event::Delete } else { Event::Update };
         triggers::before_action(session, rounds, &declaring, event).await?;
-        let mut watch = None;
-        if runs_code {
-            let on_targets = RowWatch::new(session.state(), vec![Arc::clone(&targets)], false);
-            watch = Some(begin_watch(session, on_targets).await?);
+        match runs_code {
+            true => Box::pin(change_with_code(session, (&targets, tables.as_slice()), gone)).await,
+            false => change_children(session, (&targets, tables.as_slice()), gone, None).await,
         }
-        change_children(session, (&targets, tables.as_slice()), gone, watch.as_deref()).await
     }
     .await;
     if as_owner.is_some() {
@@ -136,6 +134,22 @@ fn declaring(session: &SessionState, key: &CompiledKey) -> Result<Arc<TargetTabl
 
 /// Deletes or updates the referencing rows; gives what those that stay as they are reference.
 ///
+/// [`change_children`] where functions or triggers run. The action is a statement of its own to
+/// them: a STABLE one sees the changed parents, but none of the changed children.
+async fn change_with_code(
+    session: &mut SessionState,
+    (targets, tables): (&Arc<TargetTree>, &[Referencing]),
+    gone: &[RemovedParent],
+) -> Result<HashSet<Bytes>, Report> {
+    let on_targets = RowWatch::new(session.state(), vec![Arc::clone(targets)], false);
+    let watch = begin_watch(session, on_targets).await?;
+    let of_statement = std::mem::take(&mut session.statement.attempt.for_functions);
+    let _snapshot = snapshot_for_functions(session).await?;
+    let changed = change_children(session, (targets, tables), gone, Some(&watch)).await;
+    session.statement.attempt.for_functions = of_statement;
+    changed
+}
+
 /// The rows of all parents are found together. Once a trigger may have changed the table, each
 /// parent's rows are found when it is its turn.
 async fn change_children(

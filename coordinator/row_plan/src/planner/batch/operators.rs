@@ -52,9 +52,10 @@ impl Builder<'_, '_> {
             }
             Relation::Union { branches, slots, origin: None } => self.union(branches, slots),
             Relation::Values { rows, slots } => self.values(rows, slots),
-            Relation::Filter { .. } | Relation::Given { .. } | Relation::Recursion { .. } => {
-                rows_only()
-            }
+            Relation::Filter { .. }
+            | Relation::Given { .. }
+            | Relation::Shared { .. }
+            | Relation::Recursion { .. } => rows_only(),
         })
     }
 
@@ -165,7 +166,11 @@ impl Builder<'_, '_> {
     }
 
     fn limit(&mut self, input: &Relation, counts: [&Option<Expr>; 2]) -> Result<Subtree> {
-        let input = self.relation(input)?;
+        let mut input = self.relation(input)?;
+        // DataFusion removes a limit that keeps all rows, and then lets any condition pass.
+        if counts[1].is_none() && self.planner.symbols.needs_fences {
+            input = behind_barrier(input);
+        }
         let fetched = counts[1].as_ref().and_then(|count| self.planner.estimator.count(count));
         let [skip, fetch] = counts.map(|count| {
             count.as_ref().map(|count| self.value(count, &SlotSet::new()).map(Box::new)).transpose()
