@@ -55,3 +55,20 @@ INSERT INTO made VALUES
   (1, '(1,a)', '{"(1,a)"}', '[1 day,2 days)', '{}', 1, '{1}', 'B', '{"{1}"}', 'int4', '{int4}'),
   (2, '(-2.55,)', '{"(2,)",NULL}', '[20 hours,)', '{[3 days,)}', 2, '{2,3}', 'a', '{"{2,3}",NULL}', 'mood', '{pair,text}'),
   (3, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
+
+CREATE DOMAIN small AS int CHECK (VALUE < 1000000);
+
+CREATE VIEW paired AS WITH w AS (SELECT x, y, z, (ARRAY['a', 'B', 'c', 'D'])[x % 4 + 1]::code AS t FROM hashed)
+  SELECT a.x, b.y::small AS y, a.z, b.t FROM w a JOIN w b ON a.z = b.x;
+
+CREATE VIEW paired_again AS WITH w AS MATERIALIZED (SELECT * FROM paired)
+  SELECT x, y, z, t COLLATE "C" AS t FROM w WHERE z IN (SELECT x FROM w) OR y IS NULL;
+
+CREATE VIEW guarded WITH (security_barrier) AS
+  SELECT x, y, z, (ARRAY['a', 'B', 'c', 'D'])[y + 1] COLLATE "en-x-icu" AS t FROM ranged WHERE y > 0 OFFSET 0;
+
+CREATE FUNCTION calls_after(rows_read bigint) RETURNS int LANGUAGE plpgsql AS $$ BEGIN
+  RETURN coalesce(nullif(current_setting('differential.calls', true), '')::int, 0); END $$;
+
+CREATE FUNCTION counted(value int) RETURNS int LANGUAGE plpgsql AS $$ BEGIN
+  PERFORM set_config('differential.calls', (calls_after(0) + 1)::text, true); RETURN value; END $$;

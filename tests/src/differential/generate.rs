@@ -8,6 +8,7 @@ pub mod forms;
 pub mod misspellings;
 pub mod queries;
 pub mod templates;
+pub mod with_queries;
 
 use super::random::Random;
 use super::signatures::Signatures;
@@ -41,6 +42,7 @@ pub fn statements(source: &Source<'_>) -> Vec<Statement> {
         forms::statements(source),
         misspellings::statements(source),
         queries::statements(source),
+        with_queries::statements(source),
     ];
     kinds.into_iter().flatten().collect()
 }

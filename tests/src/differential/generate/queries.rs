@@ -29,9 +29,9 @@ const COMPARISONS: [&str; 7] = ["=", "=", "=", "<>", "<", ">=", ">"];
 
 /// The queries.
 pub fn statements(source: &Source<'_>) -> Vec<Statement> {
-    let mut writer = Writer { random: source.random(FEATURE), names: 0, parts_left: 0 };
+    let mut writer = Writer::new(source.random(FEATURE));
     let statement = |number| {
-        (writer.names, writer.parts_left) = (0, 1 + number % PARTS_MAX);
+        writer.begin(number);
         let query = writer.query(3, &[]);
         match writer.random.percent(30) {
             true => Statement::new(
@@ -51,13 +51,32 @@ fn columns_of(item: &str) -> Vec<String> {
 }
 
 /// Writes one query after the other. `seen` are the values in scope, the innermost last.
-struct Writer {
-    random: Random,
+pub(super) struct Writer {
+    pub(super) random: Random,
+    /// The views and WITH queries in scope. Without any, none are defined either.
+    pub(super) named: Vec<String>,
     names: usize,
     parts_left: usize,
 }
 
 impl Writer {
+    pub(super) fn new(random: Random) -> Self {
+        Self { random, named: Vec::new(), names: 0, parts_left: 0 }
+    }
+
+    /// Begins the statement with this number.
+    pub(super) fn begin(&mut self, number: usize) {
+        (self.names, self.parts_left) = (0, 1 + number % PARTS_MAX);
+    }
+
+    /// A table, a view or a WITH query.
+    fn table(&mut self) -> String {
+        if self.named.is_empty() || self.random.percent(25) {
+            return self.random.word(&TABLES).to_owned();
+        }
+        self.named_relation()
+    }
+
     /// Whether one more part comes here.
     fn grows(&mut self, percent: u32) -> bool {
         let grows = self.parts_left > 0 && self.random.percent(percent);
@@ -65,12 +84,15 @@ impl Writer {
         grows
     }
 
-    fn name(&mut self) -> String {
+    pub(super) fn name(&mut self) -> String {
         self.names += 1;
         format!("t{}", self.names)
     }
 
-    fn query(&mut self, width: usize, seen: &[String]) -> String {
+    pub(super) fn query(&mut self, width: usize, seen: &[String]) -> String {
+        if !self.named.is_empty() && self.grows(15) {
+            return self.nested_with(width, seen);
+        }
         let mut query = self.select(width, seen);
         if self.grows(12) {
             let operator = self.random.word(&[
@@ -230,7 +252,7 @@ impl Writer {
     fn item(&mut self, lateral: &str, seen: &[String]) -> (String, Vec<String>) {
         let name = self.name();
         let text = if !self.grows(25) && lateral.is_empty() {
-            format!("{} {name}", self.random.word(&TABLES))
+            format!("{} {name}", self.table())
         } else {
             match self.random.below(14) {
                 0 => format!(
@@ -264,7 +286,7 @@ impl Writer {
                 5 => {
                     let step = format!(
                         "SELECT s.x::int, r.x::int, s.y::int FROM r JOIN {} s ON r.y = s.z",
-                        self.random.word(&TABLES)
+                        self.table()
                     );
                     format!(
                         "{lateral}(WITH RECURSIVE r AS (({}) UNION {step}) TABLE r) {name}",
@@ -288,7 +310,7 @@ impl Writer {
         if self.grows(12) {
             let name = self.name();
             let own = columns_of(&name);
-            let (inside, table) = ([seen, &own].concat(), self.random.word(&TABLES));
+            let (inside, table) = ([seen, &own].concat(), self.table());
             let from = format!(
                 "FROM {table} {name} WHERE {} = {}",
                 self.random.pick(&own),
