@@ -4,9 +4,11 @@
 //!
 //! | module | contents |
 //! | --- | --- |
+//! | `matching` | what each table and column was at that moment |
 //! | `spool` | the rows as COPY data |
 //! | `rewind` | the transaction that replaces the tenant's rows |
 
+mod matching;
 mod rewind;
 mod spool;
 
@@ -20,7 +22,7 @@ use catalog::objects::Table;
 use catalog::state::CatalogState;
 use types::text::quoting::quote_ident;
 
-pub use self::rewind::rewind;
+pub use self::rewind::Rewind;
 use self::spool::Spool;
 use crate::chain::show_moment;
 use crate::error::{BackupError, Result};
@@ -78,9 +80,21 @@ pub async fn export(
         writeln!(out, "\\.").map_err(failed)?;
     }
     writeln!(out, "COMMIT;").and_then(|()| out.flush()).map_err(failed)?;
-    spool.report(&tenancy, say);
+    spool.parts.iter().for_each(|part| say(format!("{}: {} row(s)", part.name, part.rows)));
+    if spool.rows() == 0 {
+        say("The key had no rows at that moment.".to_owned());
+    }
+    report_left_out(&tenancy, say);
     say(format!("The tenant is exported as of {}.", show_moment(past.micros)));
     Ok(())
+}
+
+/// Names the tables that may have further rows of the tenant.
+fn report_left_out(tenancy: &Tenancy, say: &dyn Fn(String)) {
+    if !tenancy.referencing.is_empty() {
+        let names: Vec<_> = tenancy.referencing.iter().map(String::as_str).collect();
+        say(format!("Not co-located, and so left out: {}.", names.join(", ")));
+    }
 }
 
 /// The only table that a name can mean.

@@ -176,6 +176,9 @@ pub(crate) struct RestoreArguments {
     /// The database of that table in the backup [default: the only one that has it].
     #[arg(long, value_name = "NAME", requires = "to_file")]
     pub(crate) database: Option<String>,
+    /// Does not ask before a rewind.
+    #[arg(long, requires = "key")]
+    pub(crate) yes: bool,
     /// Megabytes a second [default: no limit].
     #[arg(long, value_name = "MB")]
     pub(crate) rate_mb: Option<u32>,
@@ -213,7 +216,8 @@ pub(crate) struct ImportArguments {
     /// changes.
     #[arg(long, group = "step")]
     pub(crate) rollback: bool,
-    /// The folder of pg_dump and psql, in the source's version or a later one [default: the path].
+    /// The folder of pg_dump, pg_restore and psql, in the source's version or a later one
+    /// [default: the path].
     #[arg(long, value_name = "DIR")]
     pub(crate) pg_bin: Option<PathBuf>,
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use catalog::backup::tenancy::{Member, Tenancy, Written};
+use catalog::backup::tenancy::{Member, Tenancy};
 use catalog::objects::{Column, Partitioning, Table};
 use catalog::partition_value;
 use common::datum::Datum;
@@ -22,6 +22,7 @@ use types::format_settings::FormatSettings;
 use types::text::quoting::{quote_ident, quote_literal};
 use types::value::text_output::to_text;
 
+use super::matching::{changed, qualified, written_columns};
 use super::refused;
 use crate::error::{BackupError, Result};
 use crate::pace::Pace;
@@ -31,11 +32,11 @@ const CHUNK_BYTES: u64 = 1 << 20;
 
 /// The rows of one table.
 pub(super) struct Part {
-    name: String,
+    pub(super) name: String,
     /// The COPY that takes them.
     pub(super) statement: String,
     pub(super) bytes: Range<u64>,
-    rows: u64,
+    pub(super) rows: u64,
 }
 
 pub(super) struct Spool {
@@ -56,10 +57,6 @@ struct Source<'a> {
     written: Vec<&'a Column>,
 }
 
-pub(super) fn qualified(member: &Member) -> String {
-    format!("{}.{}", quote_ident(&member.schema), quote_ident(&member.name))
-}
-
 fn failed(cause: std::io::Error) -> BackupError {
     BackupError::Store {
         action: "use",
@@ -69,35 +66,13 @@ fn failed(cause: std::io::Error) -> BackupError {
 }
 
 impl<'a> Source<'a> {
-    /// Refuses a table whose columns have changed, unless defaults cover the difference.
     fn new(table: &'a Table, member: &'a Member) -> Result<Self> {
-        let changed = |column: &str, how: &str| {
-            let name = qualified(member);
-            BackupError::Tenant(format!(
-                "table {name} has changed since that moment: column \"{column}\" {how}. Nothing was \
-                 changed; --to-file exports the rows as they were"
-            ))
-        };
-        let before = Written::all_of(table);
-        for old in &before {
-            match member.columns.iter().find(|new| new.name == old.name) {
-                None => return Err(changed(&old.name, "is gone")),
-                Some(new) if new.type_name != old.type_name => {
-                    return Err(changed(&old.name, "has another type"));
-                }
-                Some(_) => {}
-            }
-        }
-        let is_new = |new: &&Written| before.iter().all(|old| old.name != new.name);
-        if let Some(new) = member.columns.iter().filter(is_new).find(|new| !new.is_optional) {
-            return Err(changed(&new.name, "is new, and has no default"));
-        }
+        let written = written_columns(table, member)?;
         let of_key =
-            |name: &String| table.column_named(name).ok_or_else(|| changed(name, "is new"));
+            |name: &String| table.column_named(name).ok_or_else(|| changed(member, name, "is new"));
         let key: Vec<&Column> = member.key.iter().map(of_key).collect::<Result<_>>()?;
         let columns = key.iter().map(|column| KeyColumn::ascending(column.ty)).collect();
         let schema = KeySchema { columns, hash_columns: 0, hash_buckets: 0, salts: Vec::new() };
-        let written = before.iter().filter_map(|old| table.column(old.attnum)).collect();
         Ok(Self { table, member, key, schema, written })
     }
 
@@ -211,14 +186,8 @@ impl Spool {
         Ok(Some(chunk).filter(|chunk| !chunk.is_empty()))
     }
 
-    /// Says what it has, and which tables may have further rows of the tenant.
-    pub(super) fn report(&self, tenancy: &Tenancy, say: &dyn Fn(String)) {
-        for Part { name, rows, .. } in &self.parts {
-            say(format!("{name}: {rows} row(s)"));
-        }
-        if !tenancy.referencing.is_empty() {
-            let names: Vec<_> = tenancy.referencing.iter().map(String::as_str).collect();
-            say(format!("Not co-located, and so left out: {}.", names.join(", ")));
-        }
+    /// The number of rows in all tables.
+    pub(super) fn rows(&self) -> u64 {
+        self.parts.iter().map(|part| part.rows).sum()
     }
 }

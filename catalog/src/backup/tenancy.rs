@@ -7,6 +7,7 @@ use std::sync::Arc;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use rpc::identity::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use crate::objects::{Column, Generated, Table};
@@ -15,6 +16,9 @@ use crate::state::CatalogState;
 /// A table with those that are co-located with it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Tenancy {
+    /// The cluster that has described it. Nodes of earlier releases do not say.
+    #[serde(default)]
+    pub cluster: Option<ClusterId>,
     pub database: String,
     /// The named table.
     pub table: Oid,
@@ -25,7 +29,7 @@ pub struct Tenancy {
 }
 
 /// One of the tables.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Member {
     pub oid: Oid,
     pub schema: String,
@@ -36,7 +40,7 @@ pub struct Member {
 }
 
 /// A column that is written with a row, and so is not generated from the others.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Written {
     pub attnum: i16,
     pub name: String,
@@ -48,7 +52,7 @@ pub struct Written {
 
 impl Written {
     /// Those of a table.
-    pub fn all_of(table: &Table) -> Vec<Self> {
+    fn all_of(table: &Table) -> Vec<Self> {
         let given = table.visible_columns().filter(|it| it.generated != Some(Generated::Stored));
         let written = |column: &Column| Self {
             attnum: column.attnum,
@@ -87,7 +91,7 @@ impl Tenancy {
         }
         let database = state.schema(table.schema).and_then(|it| state.database(it.database));
         let database = database.map(|it| it.name.clone()).unwrap_or_default();
-        Ok(Self { database, table: oid, members, referencing })
+        Ok(Self { cluster: None, database, table: oid, members, referencing })
     }
 }
 

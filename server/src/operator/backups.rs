@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use backup::location::Location;
 use backup::pace::Pace;
-use backup::tenant::{self, Wanted};
+use backup::tenant::{self, Rewind, Wanted};
 use tokio::time::Instant;
 
-use super::session::{bar, connector, printable, show};
+use super::session::{bar, confirm, connector, printable, show};
 use crate::arguments::{BackupArguments, BackupCommand, RestoreArguments};
 use crate::error::ServerError;
 
@@ -74,7 +74,16 @@ pub(super) async fn restore(arguments: RestoreArguments) -> Result<(), ServerErr
         }
         None => {
             let connector = connector(&arguments.connection)?;
-            with_progress(&pace, tenant::rewind(connector, &wanted, &pace, &say)).await
+            let preparing = Rewind::prepare(connector, &wanted, &pace, &say);
+            let rewind = with_progress(&pace, preparing).await?;
+            let is_attended = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+            if is_attended && !arguments.yes {
+                rewind.preview(&say).await?;
+                if !confirm().await? {
+                    return Ok(());
+                }
+            }
+            with_progress(&pace, rewind.run(&say)).await
         }
     }
 }
@@ -85,10 +94,10 @@ fn say(line: String) {
     _ = show(&format!("{erase}{}\n", printable(&line)));
 }
 
-async fn with_progress(
+async fn with_progress<T>(
     pace: &Pace,
-    work: impl Future<Output = backup::error::Result<()>>,
-) -> Result<(), ServerError> {
+    work: impl Future<Output = backup::error::Result<T>>,
+) -> Result<T, ServerError> {
     let (mut work, began, is_terminal) =
         (Box::pin(work), Instant::now(), std::io::stdout().is_terminal());
     loop {

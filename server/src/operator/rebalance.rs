@@ -4,7 +4,7 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use super::session::{Session, bar, printable, show};
+use super::session::{Session, bar, confirm, printable, show};
 use crate::arguments::OperatorArguments;
 use crate::error::ServerError;
 
@@ -82,21 +82,7 @@ struct PlanSession {
 
 impl PlanSession {
     async fn agrees(&self) -> Result<bool, ServerError> {
-        if self.is_agreed {
-            return Ok(true);
-        }
-        show("Go on? [y/N] ")?;
-        // The runtime would wait for one of its own threads when the process is interrupted.
-        let (sender, answer) = tokio::sync::oneshot::channel();
-        std::thread::spawn(move || sender.send(std::io::stdin().lines().next()));
-        let is_yes = matches!(
-            answer.await,
-            Ok(Some(Ok(line))) if ["y", "yes"].contains(&line.trim().to_lowercase().as_str())
-        );
-        if !is_yes {
-            show("Nothing was changed.\n")?;
-        }
-        Ok(is_yes)
+        Ok(self.is_agreed || confirm().await?)
     }
 
     /// Shows a plan's steps and figures; answers whether it has any steps.

@@ -62,6 +62,22 @@ pub(crate) fn show(text: &str) -> Result<(), ServerError> {
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(ServerError::Output)
 }
 
+/// Asks the operator whether to go on.
+pub(crate) async fn confirm() -> Result<bool, ServerError> {
+    show("Go on? [y/N] ")?;
+    // The runtime would wait for one of its own threads when the process is interrupted.
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || sender.send(std::io::stdin().lines().next()));
+    let is_yes = matches!(
+        answer.await,
+        Ok(Some(Ok(line))) if ["y", "yes"].contains(&line.trim().to_lowercase().as_str())
+    );
+    if !is_yes {
+        show("Nothing was changed.\n")?;
+    }
+    Ok(is_yes)
+}
+
 /// Escapes control characters: a name that a user has chosen must not drive the terminal.
 pub(crate) fn printable(text: &str) -> String {
     let escaped =

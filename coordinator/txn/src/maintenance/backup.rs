@@ -34,7 +34,9 @@ impl Coordinator {
                 Request::Catalog(call) => self.change_for_backup(call).await,
                 Request::Read(wanted) => self.read_versions(wanted).await,
                 Request::Write { relation, rows } => self.write_restored(*relation, rows).await,
-                Request::Tenancy(table) => Tenancy::of(&self.state(), *table).map(Reply::Tenancy),
+                Request::Tenancy(table) => Tenancy::of(&self.state(), *table).map(|tenancy| {
+                    Reply::Tenancy(Tenancy { cluster: Some(self.cache.cluster()), ..tenancy })
+                }),
             };
             match done {
                 Err(error) if is_transient(&error) && Instant::now() < deadline => {

@@ -1,6 +1,7 @@
 //! One tenant is isolated, measured, exported and rewound, and the others notice nothing.
 
-use std::process::Command;
+use std::io::Write;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use tests::client::{Address, Client};
@@ -143,6 +144,114 @@ fn a_rewind_that_would_break_a_constraint_changes_nothing_and_names_it() {
     assert_eq!(run(&mut client, "SELECT count(*), min(n) FROM audit WHERE account_id = 7"), "10|5");
     for (key, named) in [("nothing=7", "nothing"), ("accounts=x", "\"x\""), ("7", "accounts=42")] {
         assert!(rewind(&server, key, &[]).unwrap_err().contains(named), "{key}");
+    }
+}
+
+/// Two tables beside `accounts`, which are created in this order.
+fn ledger(children: [&str; 2]) -> Server {
+    let server = Server::new(1);
+    server.run("CREATE TABLE accounts (id int PRIMARY KEY, a int, b int) WITH (partitions = 2)");
+    server.run("INSERT INTO accounts VALUES (7, 1, 2)");
+    for name in children {
+        let like = "(id int PRIMARY KEY, what text) WITH (colocate_with = 'accounts')";
+        server.run(&format!("CREATE TABLE {name} {like}"));
+        server.run(&format!("INSERT INTO {name} VALUES (7, '{name}')"));
+    }
+    server
+}
+
+const LEDGER: &str = "SELECT t::text, d.what, c.what FROM accounts t, debits d, credits c";
+
+#[test]
+fn a_rewind_gives_no_column_the_values_of_another() {
+    let rename = |from: &str, to: &str| format!("ALTER TABLE accounts RENAME {from} TO {to};");
+    for change in [
+        rename("a", "x") + &rename("b", "a") + &rename("x", "b"),
+        rename("b", "x") + "ALTER TABLE accounts ADD b int",
+        "ALTER TABLE accounts DROP b; ALTER TABLE accounts ADD b int".to_owned(),
+    ] {
+        let server = ledger(["debits", "credits"]);
+        server.back_up(&[]);
+        server.run(&change);
+        let before = server.run(LEDGER);
+        let error = rewind(&server, "accounts=7", &[]).unwrap_err();
+        assert!(error.contains("has passed its name to another column"), "{change}: {error}");
+        assert_eq!(server.run(LEDGER), before);
+    }
+}
+
+#[test]
+fn a_rewind_restores_a_column_that_is_no_longer_generated() {
+    let server = ledger(["debits", "credits"]);
+    server.run("ALTER TABLE accounts ADD c int GENERATED ALWAYS AS (a + b) STORED");
+    server.back_up(&[]);
+    server.run("ALTER TABLE accounts ALTER c DROP EXPRESSION; UPDATE accounts SET c = 0");
+    rewind(&server, "accounts=7", &[]).unwrap();
+    assert_eq!(server.run("SELECT c FROM accounts"), "3");
+}
+
+#[test]
+fn a_rewind_gives_no_table_the_rows_of_another() {
+    let server = ledger(["debits", "credits"]);
+    server.back_up(&[]);
+    let of_other = |other: &Server| {
+        other.run("UPDATE accounts SET a = 0");
+        restore(other.partita.address(), &server.location(), &["--key", "accounts=7"])
+    };
+    let (alike, swapped) = (ledger(["debits", "credits"]), ledger(["credits", "debits"]));
+    of_other(&alike).unwrap();
+    assert_eq!(alike.run(LEDGER), "(7,1,2)|debits|credits");
+    assert!(of_other(&swapped).unwrap_err().contains("unclear which rows are meant"));
+    assert_eq!(swapped.run(LEDGER), "(7,0,2)|debits|credits");
+
+    // In its own cluster, a table takes its rows along to another name.
+    server.run(
+        "ALTER TABLE debits RENAME TO x; ALTER TABLE credits RENAME TO debits;
+        ALTER TABLE x RENAME TO credits; ALTER TABLE accounts RENAME TO y; DELETE FROM debits",
+    );
+    rewind(&server, "y=7", &[]).unwrap();
+    assert_eq!(server.run("SELECT d.what, c.what FROM debits d, credits c"), "credits|debits");
+    server.run("ALTER TABLE y RENAME TO x");
+    server.run("CREATE TABLE accounts (id int PRIMARY KEY) WITH (colocate_with = 'x')");
+    assert!(rewind(&server, "x=7", &[]).unwrap_err().contains("has taken the name"));
+}
+
+/// Rewinds account 7 on a terminal, at which `typed` is typed. Returns what the terminal shows.
+fn rewind_on_terminal(server: &Server, option: &str, typed: &str) -> String {
+    let line = format!(
+        "'{}' restore --key accounts=7 --from '{}' --url '{}' {option}",
+        command(&[]).get_program().display(),
+        server.location().display(),
+        server.partita.address().dsn()
+    );
+    let mut script = Command::new("script");
+    script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+    let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    child.stdin.as_mut().unwrap().write_all(typed.as_bytes()).unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn a_rewind_asks_on_a_terminal_and_reports_what_it_deletes() {
+    let server = ledger(["debits", "credits"]);
+    server.run("DELETE FROM debits");
+    server.back_up(&[]);
+    for (option, typed, left) in [("", "n\n", "1"), ("", "y\n", "0"), ("--yes", "", "0")] {
+        server.run("INSERT INTO debits VALUES (7) ON CONFLICT DO NOTHING");
+        let shown = rewind_on_terminal(&server, option, typed);
+        let has_asked = shown.contains("debits: 0 row(s) to restore, 1 to delete");
+        assert_eq!(has_asked && shown.contains("Go on?"), option.is_empty(), "{shown}");
+        assert_eq!(shown.contains("debits: 0 row(s) restored, 1 deleted"), left == "0", "{shown}");
+        assert_eq!(server.run("SELECT count(*) FROM debits"), left);
+    }
+    server.run(
+        "INSERT INTO accounts VALUES (8); DELETE FROM credits; DELETE FROM accounts WHERE id = 7",
+    );
+    for (key, note) in [(7, "only restores"), (8, "only deletes"), (9, "neither in the backup")] {
+        let printed = rewind(&server, &format!("accounts={key}"), &[]).unwrap();
+        assert!(printed.contains(note), "{printed}");
     }
 }
 
