@@ -179,7 +179,9 @@ impl Table {
             ReplicaIdentity::Nothing => None,
             ReplicaIdentity::Full => Some(self.visible_columns().map(|it| it.attnum).collect()),
             ReplicaIdentity::Default => self
-                .primary_key()
+                .uniques
+                .iter()
+                .find(|key| key.is_declared_primary())
                 .filter(|key| self.timing_of(key).is_none())
                 .map(|key| key.columns.clone()),
             ReplicaIdentity::Index(oid) => {
