@@ -2,24 +2,39 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | `side` | a session at either server, and the tables that it has |
-//! | `check` | all that would make the import fail, before anything is changed |
-//! | `schema` | roles and schema, through `pg_dump` and `psql` |
+//! | `side` | a session at either server |
+//! | `tables` | the relations of users, and the tables whose rows move |
+//! | `check` | all that would make the import fail or harm the source, before anything is changed |
+//! | `roles` | roles, memberships, the database's privileges, and settings |
+//! | `schema` | the schema before and after the copy, through `pg_dump`, `pg_restore` and `psql` |
 //! | `follow` | the publication and the subscription, and waiting for them |
 //! | `compare` | the rows of both servers |
+//! | `unstreamed` | sequences and materialized views |
+//! | `suspended` | the triggers, rules and constraints that must not act on replicated rows |
+//! | `fence` | the triggers that keep writers out of a side |
+//! | `switch` | the two transactions that pass the right to write, and recovery from a failure |
+//! | `cutover`, `rollback` | the steps of those options |
 //! | `reverse` | the source's subscription to the target, after a cutover |
-//! | `switch` | `--cutover` and `--rollback` |
+//! | `replace` | the rows that a rollback has to copy |
 //!
 //! The command keeps no state. Each step is one transaction or can be repeated, and what the two
 //! servers have shows which is next.
 
 mod check;
 mod compare;
+mod cutover;
+mod fence;
 mod follow;
+mod replace;
 mod reverse;
+mod roles;
+mod rollback;
 mod schema;
 mod side;
+mod suspended;
 mod switch;
+mod tables;
+mod unstreamed;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -41,6 +56,8 @@ struct Import {
     target: Side,
     /// Slots are named for a whole server.
     slot: String,
+    /// Whether the old side was closed in this run, so that the new one may have been opened.
+    may_have_switched: bool,
 }
 
 pub(crate) async fn run(arguments: ImportArguments) -> Result<()> {
@@ -51,7 +68,7 @@ pub(crate) async fn run(arguments: ImportArguments) -> Result<()> {
     }
     let database = source.value("SELECT oid FROM pg_database WHERE datname = current_database()");
     let slot = format!("{NAME}_{}", database.await?);
-    let mut import = Import { arguments, source, target, slot };
+    let mut import = Import { arguments, source, target, slot, may_have_switched: false };
     if import.arguments.rollback {
         return import.roll_back().await;
     }
@@ -72,14 +89,39 @@ pub(crate) async fn run(arguments: ImportArguments) -> Result<()> {
     } else if import.arguments.check {
         return say("The import has begun already.");
     }
-    import.start().await?;
-    import.catch_up().await?;
-    import.verify().await?;
     if import.arguments.cutover {
-        import.cut_over().await
-    } else {
-        say("The target follows the source. To switch to it, run the command with --cutover.")
+        return import.cut_over().await;
     }
+    import.follow().await?;
+    compare::require_equal(import.verify().await?)?;
+    import.copy_unstreamed().await?;
+    say("The target follows the source. To switch to it, run the command with --cutover.")
+}
+
+impl Import {
+    /// Gives the target the source's sequences and materialized views as they are now. A view that
+    /// would stop the cutover is only reported.
+    async fn copy_unstreamed(&self) -> Result<()> {
+        let Self { source, target, .. } = self;
+        unstreamed::copy_sequences(source, target).await?;
+        for view in unstreamed::views(source, source, target).await? {
+            unstreamed::warn_of(&view, unstreamed::refresh(target, &view).await)?;
+        }
+        Ok(())
+    }
+}
+
+/// Stands between two steps of a cutover or a rollback. A test can make the command fail or die.
+fn step() -> Result<()> {
+    common::fail_point::reached("import.killed");
+    if common::fail_point::is_due("import.failed") {
+        return Err(refused("a fail point was reached"));
+    }
+    Ok(())
+}
+
+fn warn(line: &str) -> Result<()> {
+    say(&format!("Warning: {line}"))
 }
 
 fn say(line: &str) -> Result<()> {

@@ -1,29 +1,57 @@
-//! Finds all that would make an import fail, and changes nothing.
+//! Finds all that would make an import fail, harm the source or widen a privilege, and names what
+//! is not copied. It changes nothing.
 
-use super::side::Side;
-use super::{Import, NAME, Result, refused, say};
+use super::schema::Script;
+use super::side::{EVENT_TRIGGERS, OWN_DATABASE, Side};
+use super::tables::{HASHED_ANCESTORS, IS_HASHED, identity_index, lacks_identity};
+use super::{Import, NAME, Result, refused, say, warn};
 
 /// A condition on the source's tables, what it means, and the remedy.
 const TABLE_PROBLEMS: [(&str, &str, &str); 5] = [
     (
-        "relkind = 'r' AND relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index
-            WHERE indrelid = c.oid AND indimmediate AND indisvalid
-                AND (relreplident = 'd' AND indisprimary OR relreplident = 'i' AND indisreplident))",
-        "have no replica identity, so publishing them would make their updates and deletes fail",
-        "Give each a primary key, or run ALTER TABLE … REPLICA IDENTITY FULL.",
+        "relkind = 'r' AND relpersistence = 'u'",
+        "are unlogged, and cannot be published",
+        "Run ALTER TABLE … SET LOGGED.",
     ),
-    ("relkind = 'r' AND relpersistence = 'u'", "are unlogged, and cannot be published", "Run ALTER TABLE … SET LOGGED."),
     (
         "relkind IN ('r', 'p') AND NOT pg_has_role(relowner, 'USAGE')",
         "belong to other roles",
         "Log in as a superuser, or as a member of their owners.",
     ),
-    ("relkind = 'r' AND row_security_active(c.oid)", "hide rows from this role", "Give it BYPASSRLS."),
     (
-        "CASE WHEN relkind = 'S' THEN NOT has_sequence_privilege(c.oid, 'SELECT') END",
-        "are sequences that this role cannot read",
+        "relkind IN ('r', 'p') AND row_security_active(c.oid)",
+        "hide rows from this role",
+        "Give it BYPASSRLS.",
+    ),
+    (
+        "CASE WHEN relkind IN ('r', 'p') THEN NOT has_table_privilege(c.oid, 'SELECT')
+            WHEN relkind = 'S' THEN NOT has_sequence_privilege(c.oid, 'SELECT') END",
+        "cannot be read by this role",
         "Grant it SELECT on them.",
     ),
+    (
+        "relkind = 'r' AND relreplident = 'f'
+            AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 'v')",
+        "have a virtual column in their replica identity, so publishing them would make their \
+         updates and deletes fail",
+        "Give each a primary key, and run ALTER TABLE … REPLICA IDENTITY DEFAULT.",
+    ),
+];
+
+/// What an import leaves out, and a query of the source for the names. `{}` is the database's oid.
+const NOT_COPIED: [(&str, &str); 4] = [
+    ("subscriptions", "SELECT subname FROM pg_subscription WHERE subdbid = {} ORDER BY 1"),
+    (
+        "replication slots, whose consumers must start again",
+        "SELECT slot_name FROM pg_replication_slots WHERE datoid = {} ORDER BY 1",
+    ),
+    (
+        "the assignment to tablespaces",
+        "SELECT spcname FROM pg_tablespace WHERE spcname !~ '^pg_' AND oid IN (
+            SELECT reltablespace FROM pg_class UNION SELECT dattablespace FROM pg_database
+            WHERE oid = {}) ORDER BY 1",
+    ),
+    ("the labels of security providers", "SELECT DISTINCT provider FROM pg_seclabel ORDER BY 1"),
 ];
 
 /// A query of the source that is true for a problem, the problem, and the remedy.
@@ -68,33 +96,97 @@ const SERVER_PROBLEMS: [(&str, &str, &str); 8] = [
 
 /// Each is a line or two for the operator.
 #[derive(Default)]
-struct Findings {
+pub(super) struct Findings {
     problems: Vec<String>,
     warnings: Vec<String>,
 }
 
 impl Findings {
-    fn problem(&mut self, what: &str, remedy: &str) {
+    pub(super) fn problem(&mut self, what: &str, remedy: &str) {
         self.problems.push(format!("Problem: {what}.\n  {remedy}"));
     }
+
+    pub(super) fn warning(&mut self, line: impl Into<String>) {
+        self.warnings.push(line.into());
+    }
+
+    pub(super) fn not_copied(&mut self, what: &str, names: &[String]) {
+        if !names.is_empty() {
+            self.warning(format!("Not copied: {what} ({}).", names.join(", ")));
+        }
+    }
+
+    /// Prints all, and fails if there is a problem. `effect` ends the error's message.
+    fn report(&self, effect: &str) -> Result<()> {
+        self.warnings.iter().try_for_each(|warning| warn(warning))?;
+        self.problems.iter().try_for_each(|problem| say(problem))?;
+        match self.problems.len() {
+            0 => Ok(()),
+            count => Err(refused(format!("{count} problem(s) found; {effect}"))),
+        }
+    }
+}
+
+/// As [`TABLE_PROBLEMS`], for the conditions that involve a replica identity or hash partitions.
+fn identity_problems() -> [(String, &'static str, &'static str); 4] {
+    let key = |alias: &str| {
+        let index = identity_index(alias);
+        format!(
+            "FROM pg_attribute WHERE attrelid = {alias}.oid AND attnum IN (
+                SELECT unnest((indkey::int2[])[0:indnkeyatts - 1]) FROM {index})"
+        )
+    };
+    let identity = |alias: &str| {
+        let key = key(alias);
+        format!("({alias}.relreplident = 'f', ARRAY(SELECT attname {key} ORDER BY attname))")
+    };
+    let (own, above) = (identity("c"), identity("above"));
+    [
+        (
+            lacks_identity(),
+            "have no replica identity, so publishing them would make their updates and deletes \
+             fail",
+            "Give each a primary key, or run ALTER TABLE … REPLICA IDENTITY FULL.",
+        ),
+        (
+            format!("relkind = 'r' AND EXISTS (SELECT {} AND attgenerated <> '')", key("c")),
+            "have a generated column in the key that identifies their rows",
+            "Run ALTER TABLE … REPLICA IDENTITY FULL, or USING INDEX with another unique index.",
+        ),
+        (
+            format!("c.relkind = 'r' AND EXISTS (SELECT {HASHED_ANCESTORS} AND {own} <> {above})"),
+            "are hash partitions whose replica identity is not that of their table",
+            "Give the table a primary key, or REPLICA IDENTITY FULL to it and all its partitions.",
+        ),
+        (
+            format!(
+                "c.relkind IN ('r', 'p') AND EXISTS (SELECT {HASHED_ANCESTORS} AND (
+                    EXISTS (SELECT FROM aclexplode(c.relacl) WHERE grantee <> c.relowner
+                        AND (grantee, privilege_type) NOT IN (
+                            SELECT grantee, privilege_type FROM aclexplode(above.relacl)))
+                    OR EXISTS (SELECT FROM pg_constraint WHERE c.oid IN (conrelid, confrelid)
+                        AND contype IN ('c', 'f', 'x') AND conparentid = 0 AND coninhcount = 0)))"
+            ),
+            "are hash partitions with privileges or constraints that their table lacks, and would \
+             get other rows at the target",
+            "Move those to the table.",
+        ),
+    ]
 }
 
 impl Import {
     /// Prints what it finds. Returns the script that creates the schema, if nothing is in the way.
-    pub(super) async fn check(&self) -> Result<String> {
+    pub(super) async fn check(&self) -> Result<Script> {
         say("Checking the source and the target.")?;
         let mut found = Findings::default();
         self.check_source(&mut found).await?;
+        self.check_tables(&mut found).await?;
+        self.name_differences(&mut found).await?;
         let is_ready = self.check_target(&mut found).await?;
-        let (roles, has_passwords) = self.missing_roles().await?;
-        if !has_passwords && !roles.is_empty() {
-            found.warnings.push(
-                "This role cannot read the passwords of roles; set them at the target.".to_owned(),
-            );
-        }
-        let script = self.dump().await.map(|dump| roles + &dump);
-        match &script {
+        let mut script = self.dump().await;
+        match &mut script {
             Ok(script) if is_ready => {
+                script.before_copy.insert_str(0, &self.roles_script(&mut found).await?);
                 if let Some(errors) = self.try_schema(script).await? {
                     let what =
                         format!("the target refuses these statements:\n{}", errors.trim_end());
@@ -104,15 +196,58 @@ impl Import {
             Ok(_) => {}
             Err(error) => found.problem(
                 &error.to_string(),
-                "Give --pg-bin the folder of the source's version of pg_dump and psql.",
+                "Give --pg-bin the folder of the source's version of pg_dump, pg_restore and psql.",
             ),
         }
-        found.warnings.iter().try_for_each(|warning| say(&format!("Warning: {warning}")))?;
-        found.problems.iter().try_for_each(|problem| say(problem))?;
-        match found.problems.len() {
-            0 => script,
-            count => Err(refused(format!("{count} problem(s) found; nothing was changed"))),
+        found.report("nothing was changed")?;
+        script
+    }
+
+    /// Checks the tables again, which may have changed since an interrupted run checked them.
+    pub(super) async fn require_publishable(&self) -> Result<()> {
+        let mut found = Findings::default();
+        self.check_tables(&mut found).await?;
+        found.report("the source's tables were not published")
+    }
+
+    async fn check_tables(&self, found: &mut Findings) -> Result<()> {
+        let plain = TABLE_PROBLEMS.map(|(condition, what, how)| (condition.to_owned(), what, how));
+        for (condition, what, remedy) in identity_problems().into_iter().chain(plain) {
+            let names = self.source.relations(&condition).await?.join(", ");
+            if !names.is_empty() {
+                found.problem(&format!("these relations {what}: {names}"), remedy);
+            }
         }
+        Ok(())
+    }
+
+    /// Warns of what the target will not have, or will have in another way.
+    async fn name_differences(&self, found: &mut Findings) -> Result<()> {
+        let source = &self.source;
+        for (what, names) in NOT_COPIED {
+            found.not_copied(what, &source.lines(&names.replace("{}", OWN_DATABASE)).await?);
+        }
+        if source.version().await? >= 15 {
+            let names = source.lines("SELECT parname FROM pg_parameter_acl ORDER BY 1").await?;
+            found.not_copied("privileges on settings", &names);
+        }
+        let hashed = source.relations(IS_HASHED).await?.join(", ");
+        if !hashed.is_empty() {
+            found.warning(format!(
+                "The target assigns rows to other hash partitions. Until the cutover, do not \
+                 truncate a single partition of these tables: {hashed}."
+            ));
+        }
+        let firing =
+            format!("SELECT evtname {EVENT_TRIGGERS} AND NOT pg_has_role(evtowner, 'USAGE')");
+        let firing = source.lines(&firing).await?.join(", ");
+        if !firing.is_empty() {
+            found.warning(format!(
+                "These event triggers will fire for the command's own statements, because this \
+                 role cannot disable them: {firing}."
+            ));
+        }
+        Ok(())
     }
 
     async fn check_source(&self, found: &mut Findings) -> Result<()> {
@@ -120,12 +255,6 @@ impl Import {
         for (condition, what, remedy) in SERVER_PROBLEMS {
             if source.holds(&format!("SELECT {condition}")).await? {
                 found.problem(&format!("the source {what}"), remedy);
-            }
-        }
-        for (condition, what, remedy) in TABLE_PROBLEMS {
-            let names = source.relations(condition).await?.join(", ");
-            if !names.is_empty() {
-                found.problem(&format!("these relations {what}: {names}"), remedy);
             }
         }
         if let Err(error) = source.connector.connect_for_replication().await {
@@ -141,18 +270,8 @@ impl Import {
             );
             found.problem("the source is being imported elsewhere", &remedy);
         }
-        if !source.holds("SELECT rolsuper FROM pg_roles WHERE rolname = current_user").await? {
-            found
-                .warnings
-                .push("A rollback after the cutover needs a superuser at the source.".to_owned());
-        }
-        let settings = "SELECT DISTINCT split_part(unnest(setconfig), '=', 1) FROM pg_db_role_setting
-            WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))";
-        let settings = source.lines(settings).await?.join(", ");
-        if !settings.is_empty() {
-            found
-                .warnings
-                .push(format!("Settings of roles and of the database are not copied: {settings}."));
+        if !source.is_superuser().await? {
+            found.warning("A rollback after the cutover needs a superuser at the source.");
         }
         Ok(())
     }
@@ -160,11 +279,15 @@ impl Import {
     /// Returns whether the schema can be tried there.
     async fn check_target(&self, found: &mut Findings) -> Result<bool> {
         let (Self { source, target, .. }, before) = (self, found.problems.len());
-        if !target.holds("SELECT rolsuper FROM pg_roles WHERE rolname = current_user").await? {
+        if !target.is_superuser().await? {
             found.problem("the role at the target is no superuser", "Log in as one.");
         }
         if !target.relations("true").await?.is_empty() {
             found.problem("the target database is not empty", "Import into a new one.");
+        }
+        if target.holds("SELECT count(*) > 0 FROM pg_default_acl").await? {
+            let what = "the target database has default privileges, which the tables would get";
+            found.problem(what, "Import into a new one.");
         }
         let is_ready = found.problems.len() == before;
         let available = target.lines("SELECT name FROM pg_available_extensions").await?;
@@ -176,7 +299,7 @@ impl Import {
         }
         let (theirs, ours) = (locale(source).await?, locale(target).await?);
         if theirs != ours {
-            found.warnings.push(format!(
+            found.warning(format!(
                 "Text sorts by {theirs} at the source, and by {ours} at the target. To keep the \
                  order, create the target database with that locale."
             ));

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use futures::TryStreamExt;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::side::{Side, Table};
+use super::side::Side;
+use super::tables::{Table, Tables};
 use super::{Import, Result, refused, say};
 use crate::error::ServerError;
 
@@ -42,7 +43,8 @@ impl Rows {
         let (key, rest): (Vec<_>, Vec<_>) = table.columns.iter().partition(|column| column.is_key);
         let columns: Vec<&str> =
             key.iter().chain(&rest).map(|column| column.name.as_str()).collect();
-        let copy = format!("COPY (SELECT {} FROM ONLY {name}) TO STDOUT", columns.join(", "));
+        let rows = table.rows_of(name);
+        let copy = format!("COPY (SELECT {} FROM {rows}) TO STDOUT", columns.join(", "));
         Self { copy, key_columns: if key.is_empty() { columns.len() } else { key.len() } }
     }
 
@@ -101,12 +103,8 @@ impl Rows {
     }
 }
 
-/// Fails if any table differs, and names some of its keys.
-pub(super) async fn compare_all(
-    source: &Side,
-    target: &Side,
-    listed: Vec<(&String, &Table)>,
-) -> Result<()> {
+/// Returns the number of tables that differ, and names some of their keys.
+pub(super) async fn compare_all(source: &Side, target: &Side, listed: &Tables) -> Result<usize> {
     let (mut rows, mut tables, mut differing) = (0, 0, 0);
     for (name, table) in listed {
         let both = Rows::of(name, table);
@@ -120,21 +118,27 @@ pub(super) async fn compare_all(
         }
         (rows, tables) = (rows + theirs, tables + 1);
     }
-    if differing > 0 {
-        return Err(refused(format!("{differing} table(s) differ")));
+    if differing == 0 {
+        say(&format!("All {rows} rows of {tables} tables are equal."))?;
     }
-    say(&format!("All {rows} rows of {tables} tables are equal."))
+    Ok(differing)
+}
+
+/// Fails if any tables differ.
+pub(super) fn require_equal(differing: usize) -> Result<()> {
+    if differing == 0 { Ok(()) } else { Err(refused(format!("{differing} table(s) differ"))) }
 }
 
 impl Import {
-    /// Compares both at one position of the source's log, while its writers go on.
-    pub(super) async fn verify(&mut self) -> Result<()> {
+    /// Compares both at one position of the source's log, while its writers go on. Returns the
+    /// number of tables that differ.
+    pub(super) async fn verify(&mut self) -> Result<usize> {
         say("Comparing the rows.")?;
         let sessions = self.at_one_position().await;
         let resumed = self.alter("SET (stop_at = NONE)").await;
         let ((source, target), ()) = (sessions?, resumed?);
         let tables = source.same_tables(&target).await?;
-        compare_all(&source, &target, tables.iter().filter(|(_, it)| it.has_rows).collect()).await
+        compare_all(&source, &target, &tables).await
     }
 
     /// A transaction at each server. The subscription is stopped before the position is chosen.

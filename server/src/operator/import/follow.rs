@@ -5,6 +5,7 @@ use std::time::Duration;
 use publisher::{Lsn, Publisher};
 use tokio::time::Instant;
 
+use super::side::OWN_DATABASE;
 use super::{Import, NAME, Result, refused, say};
 use crate::error::ServerError;
 
@@ -28,7 +29,7 @@ impl Import {
     pub(super) async fn is_subscribed(&self) -> Result<bool> {
         let sql = format!(
             "SELECT subslotname FROM pg_subscription WHERE subname = '{NAME}'
-            AND subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())"
+            AND subdbid = {OWN_DATABASE}"
         );
         match &self.target.lines(&sql).await?[..] {
             [slot] if *slot != self.slot => {
@@ -61,12 +62,44 @@ impl Import {
         self.target.execute(&format!("ALTER SUBSCRIPTION {NAME} {change}")).await
     }
 
+    /// Does what is left to do until the target has all rows and the whole schema, and follows.
+    pub(super) async fn follow(&mut self) -> Result<()> {
+        self.start().await?;
+        self.catch_up().await?;
+        if self.is_copying().await? {
+            // The tables now show one moment of the source, and keep it while they are checked.
+            self.alter("DISABLE").await?;
+            let finished = self.finish_schema().await;
+            let resumed = self.alter("ENABLE").await;
+            finished.and(resumed)?;
+        }
+        Ok(())
+    }
+
+    /// The publication goes first, so that a later run still finds the subscription.
+    pub(super) async fn unsubscribe(&self) -> Result<()> {
+        if self.is_subscribed().await? {
+            self.alter("DISABLE").await?;
+            self.source.change_schema(&format!("DROP PUBLICATION IF EXISTS {NAME}")).await?;
+            self.target.execute(&format!("DROP SUBSCRIPTION {NAME}")).await?;
+        }
+        Ok(())
+    }
+
+    async fn publish(&self) -> Result<()> {
+        self.require_publishable().await?;
+        // From version 18 on, a replica identity must not have a column that is not published.
+        let is_newer = self.source.version().await? >= 18;
+        let options = if is_newer { ", publish_generated_columns = stored" } else { "" };
+        self.source.publish(NAME, &self.source.same_tables(&self.target).await?, options).await
+    }
+
     /// Does what is left to do for the copy to begin.
-    pub(super) async fn start(&self) -> Result<()> {
+    async fn start(&self) -> Result<()> {
         let status = self.status().await?;
         if status.tables == "0" && status.applied == Lsn::default() {
             if !self.has_publication().await? {
-                self.source.publish(NAME).await?;
+                self.publish().await?;
             }
             if !self.has_slot().await? {
                 say(

@@ -10,12 +10,13 @@ use tokio::time::Instant;
 use types::text::quoting::quote_literal;
 
 use super::follow::{FAILING_TIME_MAX, LOOK_PAUSE, REPORT_PAUSE};
-use super::side::{RELATIONS, Side};
-use super::{Import, Result, refused, say};
+use super::side::{OWN_DATABASE, Side};
+use super::suspended::Suspended;
+use super::tables::{RELATIONS, lacks_identity};
+use super::{Import, Result, refused, say, warn};
 
 /// Of the publication at the target, and of the subscription at the source.
 const REVERSE: &str = "partita_rollback";
-const OWN_DATABASE: &str = "(SELECT oid FROM pg_database WHERE datname = current_database())";
 /// The source must not log the statement that has the target's password.
 const UNLOGGED: &str = "SET log_statement = none; SET log_min_error_statement = panic;
     SET log_min_duration_statement = -1; SET log_min_duration_sample = -1;
@@ -46,8 +47,8 @@ impl Import {
     pub(super) async fn prepare_reverse(&self) -> Result<()> {
         self.drop_reverse().await?;
         if let Err(error) = self.subscribe_source().await {
-            say(&format!(
-                "Warning: The source cannot follow the target, so a rollback will stop all writes \
+            warn(&format!(
+                "The source cannot follow the target, so a rollback will stop all writes \
                  while it copies rows: {error}"
             ))?;
             self.drop_reverse().await?;
@@ -56,18 +57,26 @@ impl Import {
     }
 
     async fn subscribe_source(&self) -> Result<()> {
-        let tables = self.target.publish(REVERSE).await?;
+        // A publication would make the application's updates of such a table fail.
+        if let Some(table) = self.target.relations(&lacks_identity()).await?.first() {
+            return Err(refused(format!("{table} has no replica identity at the target")));
+        }
+        if !Suspended::of(&self.source).await?.enable.is_empty() {
+            return Err(refused("it has triggers or rules for replicas, or a NOT VALID domain"));
+        }
+        let tables = self.source.same_tables(&self.target).await?;
+        self.target.publish(REVERSE, &tables, "").await?;
         let (source, slot) = (self.source.again().await?, self.reverse_slot().await?);
         source.execute(&format!("{UNLOGGED}; SET statement_timeout = '30s'")).await?;
         let connection = quote_literal(&self.target.connector.to_text());
         let options = "create_slot = false, enabled = false, copy_data = false";
         source
-            .execute(&format!(
+            .change_schema(&format!(
                 "CREATE SUBSCRIPTION {REVERSE} CONNECTION {connection} PUBLICATION {REVERSE}
                 WITH (slot_name = {slot}, synchronous_commit = off, {options})"
             ))
             .await?;
-        if subscribed_tables(&source).await?.len() != tables {
+        if subscribed_tables(&source).await?.len() != tables.len() {
             return Err(refused("the source finds another server at the target's URL"));
         }
         Ok(())
@@ -88,9 +97,37 @@ impl Import {
     pub(super) async fn enable_reverse(&self) -> Result<bool> {
         let exists = has_subscription(&self.source).await?;
         if exists {
-            self.source.execute(&format!("ALTER SUBSCRIPTION {REVERSE} ENABLE")).await?;
+            self.source.change_schema(&format!("ALTER SUBSCRIPTION {REVERSE} ENABLE")).await?;
         }
         Ok(exists)
+    }
+
+    /// Returns once the source applies no further change.
+    pub(super) async fn stop_reverse(&self) -> Result<()> {
+        if !has_subscription(&self.source).await? {
+            return Ok(());
+        }
+        self.source.change_schema(&format!("ALTER SUBSCRIPTION {REVERSE} DISABLE")).await?;
+        let is_working = format!(
+            "SELECT count(pid) > 0 FROM pg_stat_subscription w JOIN pg_subscription s
+            ON s.oid = subid WHERE s.subname = '{REVERSE}' AND subdbid = {OWN_DATABASE}"
+        );
+        let began = Instant::now();
+        while self.source.holds(&is_working).await? {
+            if began.elapsed() > FAILING_TIME_MAX {
+                return Err(refused("the source's subscription does not stop"));
+            }
+            tokio::time::sleep(LOOK_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Lets the source follow again after a rollback has failed, unless it may take writes.
+    pub(super) async fn resume_reverse(&self) -> Result<()> {
+        if self.is_cut_over().await? && !self.is_subscribed().await? {
+            self.enable_reverse().await?;
+        }
+        Ok(())
     }
 
     /// Waits until the source has all that the target has committed by now. Returns the tables of
@@ -145,10 +182,12 @@ impl Import {
     pub(super) async fn drop_reverse(&self) -> Result<()> {
         if has_subscription(&self.source).await? {
             // Without a slot's name it does not connect, which it may be unable to do.
-            for change in ["DISABLE", "SET (slot_name = NONE)"] {
-                self.source.execute(&format!("ALTER SUBSCRIPTION {REVERSE} {change}")).await?;
-            }
-            self.source.execute(&format!("DROP SUBSCRIPTION {REVERSE}")).await?;
+            let alter = format!("ALTER SUBSCRIPTION {REVERSE}");
+            self.source
+                .change_schema(&format!(
+                    "{alter} DISABLE; {alter} SET (slot_name = NONE); DROP SUBSCRIPTION {REVERSE}"
+                ))
+                .await?;
         }
         let slot =
             format!("FROM pg_replication_slots WHERE slot_name = '{}'", self.reverse_slot().await?);

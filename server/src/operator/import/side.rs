@@ -1,44 +1,46 @@
 //! A session at the source or at the target. The same SQL serves both.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
-use common::error::Report;
+use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use connector::Connector;
 use connector::error::cause;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-use super::{NAME, Result, refused};
+use super::{NAME, Result};
 use crate::error::ServerError;
 
-/// The relations of users, as `c` with the quoted `name`.
-pub(super) const RELATIONS: &str = "(
-    SELECT c.oid, c.relkind, c.relpersistence, c.relreplident, c.relowner, c.relispopulated,
-        format('%I.%I', n.nspname, c.relname) AS name
-    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-    WHERE n.nspname !~ '^pg_' AND n.nspname NOT IN ('information_schema', 'partita')
-        AND c.oid NOT IN (SELECT objid FROM pg_depend
-            WHERE deptype = 'e' AND classid = 'pg_class'::regclass)) c";
+/// The oid of the session's database.
+pub(super) const OWN_DATABASE: &str =
+    "(SELECT oid FROM pg_database WHERE datname = current_database())";
+/// Overrides what the role or the database has stored, after [`publisher::SETTINGS`]. The last four
+/// are set where the server has them and allows it.
+const SETTINGS: &str = "
+    SET search_path = pg_catalog, pg_temp; SET default_transaction_read_only = off;
+    SET default_transaction_isolation = 'read committed'; SET synchronous_commit = on;
+    SET client_min_messages = error; SET standard_conforming_strings = on;
+    SELECT set_config(name, wanted, false) FROM pg_settings JOIN (VALUES
+        ('idle_session_timeout', '0'), ('transaction_timeout', '0'),
+        ('event_triggers', 'off'), ('partita.run_as_owner', 'on')) v (name, wanted) USING (name)
+    WHERE context = 'user' OR current_setting('is_superuser') = 'on'";
+/// The event triggers that would fire for the session's statements.
+pub(super) const EVENT_TRIGGERS: &str = "FROM pg_event_trigger
+    WHERE evtenabled <> 'D' AND current_setting('event_triggers', true) IS DISTINCT FROM 'off'";
+/// For how many seconds each attempt waits for a lock. The application's statements queue up behind
+/// it meanwhile, and go on in the pause that follows.
+const LOCK_WAITS_S: [u32; 8] = [2, 2, 2, 4, 4, 8, 16, 30];
+const LOCK_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) struct Side {
-    label: &'static str,
+    pub(super) label: &'static str,
     pub(super) connector: Connector,
     pub(super) client: Client,
 }
 
-/// A table's columns, and whether it stores rows itself.
-#[derive(Default)]
-pub(super) struct Table {
-    pub(super) columns: Vec<Column>,
-    pub(super) has_rows: bool,
-}
-
-pub(super) struct Column {
-    /// Quoted.
-    pub(super) name: String,
-    ty: String,
-    pub(super) is_key: bool,
-    pub(super) is_generated: bool,
+/// The statements with which each session begins.
+pub(super) fn settings() -> String {
+    format!("{}; {SETTINGS};", publisher::SETTINGS)
 }
 
 impl Side {
@@ -53,10 +55,7 @@ impl Side {
         };
         let client = connector.connect().await.map_err(failed)?;
         let side = Self { label, connector, client };
-        side.execute(publisher::SETTINGS).await?;
-        side.execute("SET default_transaction_read_only = off; SET synchronous_commit = on; SET client_min_messages = error")
-            .await?;
-        Ok(side)
+        side.execute(&settings()).await.map(|()| side)
     }
 
     /// Another session at the same server.
@@ -104,17 +103,73 @@ impl Side {
         Ok(self.value(sql).await? == "t")
     }
 
-    /// The names of the relations that meet a condition on [`RELATIONS`], the oldest first.
-    pub(super) async fn relations(&self, condition: &str) -> Result<Vec<String>> {
-        self.lines(&format!("SELECT name FROM {RELATIONS} WHERE {condition} ORDER BY c.oid")).await
+    pub(super) async fn is_superuser(&self) -> Result<bool> {
+        self.holds("SELECT rolsuper FROM pg_roles WHERE rolname = current_user").await
     }
 
-    /// Creates a publication of the tables that it has now. Returns their number.
-    pub(super) async fn publish(&self, name: &str) -> Result<usize> {
-        let tables = self.relations("relkind = 'r'").await?;
-        let list = format!("FOR TABLE ONLY {}", tables.join(", ONLY "));
-        let list = if tables.is_empty() { "" } else { &list };
-        self.execute(&format!("CREATE PUBLICATION {name} {list}")).await.map(|()| tables.len())
+    /// The major version of PostgreSQL.
+    pub(super) async fn version(&self) -> Result<u32> {
+        let sql = "SELECT current_setting('server_version_num')::int / 10000";
+        let row = self.client.query_one(sql, &[]).await.map_err(self.failed())?;
+        Ok(row.try_get::<_, i32>(0).map_err(self.failed())?.unsigned_abs())
+    }
+
+    /// Runs the command's own schema changes, in one transaction or in the open one. Event triggers
+    /// are disabled within it where the role may do that, which no other session notices.
+    pub(super) async fn change_schema(&self, sql: &str) -> Result<()> {
+        self.execute(&self.without_event_triggers(sql).await?).await
+    }
+
+    async fn without_event_triggers(&self, sql: &str) -> Result<String> {
+        let own = format!(
+            "SELECT quote_ident(evtname),
+                CASE evtenabled WHEN 'A' THEN 'ALWAYS' WHEN 'R' THEN 'REPLICA' END
+            {EVENT_TRIGGERS} AND pg_has_role(evtowner, 'USAGE')"
+        );
+        let (mut before, mut after) = (String::new(), String::new());
+        for [name, mode] in self.rows(&own).await? {
+            before += &format!("ALTER EVENT TRIGGER {name} DISABLE;");
+            after += &format!("ALTER EVENT TRIGGER {name} ENABLE {mode};");
+        }
+        Ok(format!("{before} {sql}; {after}"))
+    }
+
+    /// Begins a transaction with schema changes whose locks the application may hold.
+    pub(super) async fn begin_patiently(&self, sql: &str) -> Result<()> {
+        let sql = self.without_event_triggers(sql).await?;
+        let mut waits = LOCK_WAITS_S.iter().peekable();
+        while let Some(seconds) = waits.next() {
+            let attempt = format!("BEGIN; SET LOCAL lock_timeout = '{seconds}s'; {sql}");
+            let Err(error) = self.execute(&attempt).await else { break };
+            let passing = [
+                SqlState::LOCK_NOT_AVAILABLE,
+                SqlState::DEADLOCK_DETECTED,
+                SqlState::SERIALIZATION_FAILURE,
+            ];
+            let undone = self.execute("ROLLBACK").await;
+            if waits.peek().is_none() || !passing.contains(&error.sqlstate()) {
+                return Err(error);
+            }
+            undone?;
+            tokio::time::sleep(LOCK_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Makes and commits such changes.
+    pub(super) async fn change_schema_patiently(&self, sql: &str) -> Result<()> {
+        self.begin_patiently(sql).await?;
+        self.execute("COMMIT").await
+    }
+
+    /// Runs a statement that calls the application's functions as their table's owner. They get the
+    /// database's search path, and cannot leave another one behind.
+    pub(super) async fn run_user_code(&self, sql: &str) -> Result<()> {
+        let path = "SET search_path = pg_catalog, pg_temp";
+        self.change_schema(&format!(
+            "RESET search_path; RESET row_security; {sql}; {path}; SET row_security = off"
+        ))
+        .await
     }
 
     /// Another session, which goes on seeing the rows as they are now.
@@ -122,50 +177,5 @@ impl Side {
         let side = self.again().await?;
         side.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT 1").await?;
         Ok(side)
-    }
-
-    /// By quoted name.
-    async fn tables(&self) -> Result<BTreeMap<String, Table>> {
-        let sql = format!(
-            "SELECT name, relkind, quote_ident(attname), format_type(atttypid, atttypmod),
-                attnum = ANY (conkey), attgenerated <> ''
-            FROM {RELATIONS}
-                LEFT JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
-                LEFT JOIN pg_constraint ON conrelid = c.oid AND contype = 'p'
-            WHERE relkind IN ('r', 'p') ORDER BY c.oid, attnum"
-        );
-        let mut tables: BTreeMap<String, Table> = BTreeMap::new();
-        for [table, kind, name, ty, key, generated] in self.rows(&sql).await? {
-            let table = tables.entry(table).or_default();
-            table.has_rows = kind == "r";
-            let column = Column { name, ty, is_key: key == "t", is_generated: generated == "t" };
-            table.columns.extend(Some(column).filter(|column| !column.name.is_empty()));
-        }
-        Ok(tables)
-    }
-
-    /// Its tables, if the other side has the same ones with the same columns.
-    pub(super) async fn same_tables(&self, other: &Self) -> Result<BTreeMap<String, Table>> {
-        let (own, others) = (self.tables().await?, other.tables().await?);
-        let columns = |table: Option<&Table>| {
-            table.map(|it| {
-                it.columns
-                    .iter()
-                    .map(|it| (it.name.clone(), it.ty.clone()))
-                    .collect::<BTreeMap<_, _>>()
-            })
-        };
-        let names = own.keys().chain(others.keys().filter(|name| !own.contains_key(*name)));
-        let differing: Vec<&str> = names
-            .filter(|name| columns(own.get(*name)) != columns(others.get(*name)))
-            .map(String::as_str)
-            .collect();
-        if differing.is_empty() {
-            return Ok(own);
-        }
-        let tables = differing.join(", ");
-        Err(refused(format!(
-            "these tables are missing on one side, or have other columns: {tables}"
-        )))
     }
 }

@@ -1,193 +1,158 @@
-//! `--cutover` and `--rollback`.
+//! Passes the right to write from one side to the other, for `--cutover` and `--rollback`.
 //!
-//! A side is *blocked* by triggers that refuse every write. Creating them waits for the open
-//! writers and lets readers go on, and they bind superusers too. Their function is in a schema
-//! whose comment is a random token. **The cutover counts once the target has a schema with the same
-//! token.** So a rollback knows which side has the newer rows, and never copies from another
-//! database.
+//! **Two transactions make a switch.** The first, a [`Hold`], closes the old side. While it is open
+//! the writers there wait, and all steps that can fail are done. The second opens the new side.
+//! They commit last, in that order. So if a step fails or the command is killed, both are rolled
+//! back, and the old side goes on. If only the second commit fails, the old side is opened again.
+//! The sides are never both open, and are both closed only if the command is killed between the
+//! commits or cannot learn the second one's outcome. Running it again ends that.
+//!
+//! | state | the source's token | the target's token |
+//! | --- | --- | --- |
+//! | before the cutover | none | none |
+//! | between its commits | random | none |
+//! | cut over, or between the commits of a rollback | random | the same |
+//! | rolled back | [`rolled_back`], and none after the cleanup | the random one |
+//!
+//! So a rollback knows which side has the newer rows, and never copies from another database.
 
-use common::error::SqlError;
-use common::sqlstate::SqlState;
-use futures::{SinkExt, TryStreamExt};
-use types::text::quoting::quote_literal;
+use std::convert::Infallible;
+use std::time::Duration;
 
-use super::compare::{Rows, compare_all};
-use super::side::{Side, Table};
-use super::{Import, NAME, Result, refused, say};
+use tokio::time::Instant;
 
-/// The locks of the triggers can deadlock with writers.
-const BLOCK_ATTEMPTS_MAX: usize = 20;
+use super::follow::{FAILING_TIME_MAX, LOOK_PAUSE};
+use super::side::Side;
+use super::{Import, Result, fence, refused, say, step};
 
-async fn token(side: &Side) -> Result<Option<String>> {
-    let sql = format!(
-        "SELECT obj_description(oid, 'pg_namespace') FROM pg_namespace WHERE nspname = '{NAME}'"
-    );
-    Ok(side.lines(&sql).await?.pop())
+/// Both transactions hold this lock. Whoever gets it after them sees their outcome.
+const LOCK: &str = "SELECT pg_advisory_xact_lock(x'7061727469746121'::bigint)";
+/// A server ends a hold whose command has hung, or whose machine is gone.
+const SILENCE_MAX: &str = "SET LOCAL idle_in_transaction_session_timeout = '30s'";
+const HEARTBEAT_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Cutover,
+    Rollback,
 }
 
-fn mark(token: &str) -> String {
-    format!(
-        "CREATE SCHEMA IF NOT EXISTS {NAME}; COMMENT ON SCHEMA {NAME} IS {};",
-        quote_literal(token)
-    )
+/// An open transaction that has closed a side. Dropping it lets the writers go on.
+pub(super) struct Hold(Side);
+
+/// The source's token after the cutover with this one was rolled back.
+pub(super) fn rolled_back(token: &str) -> String {
+    format!("rolled back from {token}")
 }
 
-fn unblock() -> String {
-    format!("DROP SCHEMA IF EXISTS {NAME} CASCADE")
+/// A new session in the transaction that will open its side.
+pub(super) async fn begin_opening(side: &Side) -> Result<Side> {
+    let side = side.again().await?;
+    side.execute(&format!("SET lock_timeout = '30s'; BEGIN; {LOCK}")).await.map(|()| side)
 }
 
-async fn block(side: &Side, token: &str, destination: &str) -> Result<()> {
-    if side.holds(&format!("SELECT to_regproc('{NAME}.refuse') IS NOT NULL")).await? {
-        return Ok(());
+impl Hold {
+    /// Runs the statements that close a side, once its open writers have ended.
+    pub(super) async fn begin(side: &Side, closing: &str) -> Result<Self> {
+        let side = side.again().await?;
+        side.begin_patiently(&format!("{SILENCE_MAX}; {LOCK}; {closing}")).await?;
+        Ok(Self(side))
     }
-    let mut sql = format!(
-        "{} CREATE FUNCTION {NAME}.refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
-            RAISE read_only_sql_transaction USING MESSAGE = 'this database has moved to {destination}';
-        END $$;",
-        mark(token)
-    );
-    for table in side.relations("relkind IN ('r', 'p')").await? {
-        sql += &format!(
-            "CREATE TRIGGER {NAME} BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON {table}
-            FOR EACH STATEMENT EXECUTE FUNCTION {NAME}.refuse();"
-        );
-    }
-    for _ in 1..BLOCK_ATTEMPTS_MAX {
-        match side.execute(&sql).await {
-            Err(error) if error.sqlstate() == SqlState::DEADLOCK_DETECTED => {}
-            done => return done,
+
+    /// Does some work, and fails as soon as the hold is lost.
+    pub(super) async fn during<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        tokio::select! {
+            done = work => done,
+            Err(error) = self.keep_alive() => Err(error),
         }
     }
-    side.execute(&sql).await
-}
 
-/// What no stream carries: the positions of sequences, and the rows of materialized views.
-async fn copy_state(from: &Side, to: &Side) -> Result<()> {
-    let mut sql = String::new();
-    for name in from.relations("relkind = 'S'").await? {
-        for [last, is_called] in
-            from.rows(&format!("SELECT last_value, is_called FROM {name}")).await?
-        {
-            let [name, last, is_called] = [&name, &last, &is_called].map(|it| quote_literal(it));
-            sql += &format!("SELECT setval({name}, {last}, {is_called});");
+    async fn keep_alive(&self) -> Result<Infallible> {
+        loop {
+            self.0.execute("SELECT 1").await?;
+            tokio::time::sleep(HEARTBEAT_PAUSE).await;
         }
     }
-    to.execute(&sql).await?;
-    for name in from.relations("relkind = 'm' AND relispopulated").await? {
-        // Their functions may need the default.
-        to.execute(&format!(
-            "RESET search_path; REFRESH MATERIALIZED VIEW {name}; SET search_path = ''"
-        ))
-        .await?;
-    }
-    Ok(())
-}
-
-async fn replace_rows(name: &str, table: &Table, from: &Side, to: &Side) -> Result<u64> {
-    let stored = table.columns.iter().filter(|column| !column.is_generated);
-    let columns = stored.map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ");
-    let list = if columns.is_empty() { String::new() } else { format!("({columns})") };
-    to.execute(&format!("DELETE FROM ONLY {name}")).await?;
-    let rows =
-        from.client.copy_out(&format!("COPY (SELECT {columns} FROM ONLY {name}) TO STDOUT")).await;
-    let sink = to.client.copy_in(&format!("COPY {name} {list} FROM STDIN")).await;
-    let mut rows = std::pin::pin!(rows.map_err(from.failed())?);
-    let mut sink = std::pin::pin!(sink.map_err(to.failed())?);
-    while let Some(row) = rows.try_next().await.map_err(from.failed())? {
-        sink.feed(row).await.map_err(to.failed())?;
-    }
-    sink.finish().await.map_err(to.failed())
 }
 
 impl Import {
+    /// Whether the cutover has happened, and was not rolled back.
     pub(super) async fn is_cut_over(&self) -> Result<bool> {
-        match (token(&self.source).await?, token(&self.target).await?) {
+        match (fence::token(&self.source).await?, fence::token(&self.target).await?) {
             (_, None) => Ok(false),
             (theirs, ours) if theirs == ours => Ok(true),
             _ => Err(refused("the target was rolled back, or imported from another database")),
         }
     }
 
-    pub(super) async fn cut_over(&mut self) -> Result<()> {
-        self.prepare_reverse().await?;
-        self.catch_up().await?;
-        say("Blocking the source's writers. If a step fails now, repeat it, or use --rollback.")?;
-        let token = token(&self.source).await?.unwrap_or_else(|| uuid::Uuid::new_v4().to_string());
-        block(&self.source, &token, "Partita").await?;
-        self.catch_up().await?;
-        self.source.same_tables(&self.target).await?;
-        copy_state(&self.source, &self.target).await?;
-        self.create_reverse_slot().await?;
-        self.target.execute(&mark(&token)).await?;
-        self.end_cutover().await
+    /// Commits the two transactions.
+    pub(super) async fn commit_switch(&mut self, hold: Hold, opening: Side) -> Result<()> {
+        step()?;
+        opening.execute("SELECT 1").await?;
+        hold.0.execute("COMMIT").await?;
+        self.may_have_switched = true;
+        step()?;
+        opening.execute("COMMIT").await
     }
 
-    pub(super) async fn end_cutover(&self) -> Result<()> {
-        if self.target.holds(&format!("SELECT to_regproc('{NAME}.refuse') IS NOT NULL")).await? {
-            return Err(refused("a rollback has begun: run the command with --rollback again"));
+    /// Takes the result of an attempt to switch. After a failure it leaves the old side open, and
+    /// says so, unless the new side turns out to have been opened.
+    pub(super) async fn settle(&mut self, direction: Direction, done: Result<()>) -> Result<()> {
+        let Err(error) = done else { return Ok(()) };
+        let (old, new) = match direction {
+            Direction::Cutover => (self.source.label, self.target.label),
+            Direction::Rollback => (self.target.label, self.source.label),
+        };
+        match self.recover(direction).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => {
+                say(&format!("Nothing was switched: {old} takes writes, and {new} is not in use."))?
+            }
+            Err(cause) => say(&format!(
+                "Cannot make sure that {old} or {new} takes writes: {cause}. Run the command again."
+            ))?,
         }
-        self.unsubscribe().await?;
-        if self.enable_reverse().await? {
-            say("The source now follows the target, in case of a rollback.")?;
-        }
-        say("The target has all rows. Point the application at it. The source refuses writes.")
+        Err(error)
     }
 
-    /// The publication goes first, so that a later run still finds the subscription.
-    async fn unsubscribe(&self) -> Result<()> {
-        if self.is_subscribed().await? {
-            self.alter("DISABLE").await?;
-            self.source.execute(&format!("DROP PUBLICATION IF EXISTS {NAME}")).await?;
-            self.target.execute(&format!("DROP SUBSCRIPTION {NAME}")).await?;
-        }
-        Ok(())
-    }
-
-    pub(super) async fn roll_back(&self) -> Result<()> {
-        if self.is_cut_over().await? {
-            return self.switch_back().await;
-        }
-        if !self.is_subscribed().await? {
-            return Err(refused("there is no import into this target to roll back"));
-        }
-        self.drop_reverse().await?;
-        self.source.execute(&unblock()).await?;
-        self.unsubscribe().await?;
-        say("The import has ended. The source is as it was before.")
-    }
-
-    async fn switch_back(&self) -> Result<()> {
-        let Self { source, target, .. } = self;
-        // Neither the triggers nor foreign keys act then. It fails for a role that may not do this.
-        source.execute("SET session_replication_role = replica").await?;
-        self.unsubscribe().await?;
-        source.same_tables(target).await?;
-        self.enable_reverse().await?;
-        let mut followed = self.catch_up_source().await?;
-        say("Blocking the target's writers.")?;
-        block(target, &token(target).await?.unwrap_or_default(), "PostgreSQL").await?;
-        if !followed.is_empty() {
-            followed = self.catch_up_source().await?;
-        }
-        self.drop_reverse().await?;
-        let before = source.frozen().await?;
-        source.execute("BEGIN").await?;
-        let (mut unchecked, tables) = (Vec::new(), source.same_tables(target).await?);
-        for (name, table) in tables.iter().filter(|(_, table)| table.has_rows) {
-            if followed.contains(name) {
-                unchecked.push((name, table));
-            } else if !Rows::of(name, table).compare(source, target).await?.1.is_empty() {
-                let rows = replace_rows(name, table, target, source).await?;
-                say(&format!("Copied {rows} rows of {name} back."))?;
+    /// Returns whether the switch has happened. If not, it opens the old side.
+    async fn recover(&mut self, direction: Direction) -> Result<bool> {
+        let (old, new) = match direction {
+            Direction::Cutover => (&mut self.source, &mut self.target),
+            Direction::Rollback => (&mut self.target, &mut self.source),
+        };
+        *old = after_switch(old).await?;
+        let token = fence::token(old).await?;
+        if self.may_have_switched {
+            *new = after_switch(new).await?;
+            let is_same = token.is_some() && fence::token(new).await? == token;
+            if is_same == (direction == Direction::Cutover) {
+                return Ok(true);
             }
         }
-        copy_state(target, source).await?;
-        source.execute(&format!("{}; COMMIT", unblock())).await?;
-        say("The source has all rows. Point the application at it. The target refuses writes.")?;
-        if unchecked.is_empty() {
-            return Ok(());
+        let opening = match direction {
+            Direction::Cutover if token.is_some() => fence::gate(false, None),
+            Direction::Rollback if fence::exists(old).await? => {
+                fence::opening_target(token.as_deref())
+            }
+            _ => return Ok(false),
+        };
+        old.change_schema_patiently(&opening).await.map(|()| false)
+    }
+}
+
+/// A new session, once the side's transaction of the switch has ended.
+async fn after_switch(side: &Side) -> Result<Side> {
+    let began = Instant::now();
+    loop {
+        let attempt = async {
+            let side = side.again().await?;
+            side.execute(&format!("BEGIN; SET LOCAL lock_timeout = '40s'; {LOCK}; COMMIT")).await?;
+            Result::Ok(side)
+        };
+        match attempt.await {
+            Err(_) if began.elapsed() < FAILING_TIME_MAX => tokio::time::sleep(LOOK_PAUSE).await,
+            done => return done,
         }
-        say("Meanwhile, comparing the rows as they were at the switch.")?;
-        compare_all(&before, target, unchecked).await
     }
 }

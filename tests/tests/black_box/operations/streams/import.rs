@@ -1,8 +1,13 @@
 //! `partita import`.
 
+mod failures;
+mod privileges;
+mod schemas;
+
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use tests::client::Client;
 use tests::partita::command;
@@ -12,6 +17,7 @@ use super::{
     IS_BALANCED, LOGICAL, PGBENCH_TABLES, Pair, assert_equal, create_pgbench_tables, pgbench,
     start_pgbench,
 };
+use crate::operations::outcome;
 use crate::replication::{await_rows, refusal, run};
 
 const PASSWORD: &str = "hid den'\\";
@@ -30,11 +36,45 @@ const SHOP_TABLES: [&str; 2] = ["shop.orders", "shop.lines"];
 const LEFT: &str =
     "SELECT (SELECT count(*) FROM pg_replication_slots) + count(*) FROM pg_publication";
 
-/// Runs the command. Returns whether it has succeeded, and all that it has printed.
-fn import(pair: &Pair, from: &str, programs: &Path, options: &[&str]) -> (bool, String) {
+/// A source with a schema, and an empty target.
+struct Move {
+    pair: Pair,
+    programs: PathBuf,
+}
+
+impl Move {
+    fn new(programs: PathBuf, schema: &str) -> Self {
+        let mut pair = Pair::of(Postgres::start_with(|name| programs.join(name), &LOGICAL));
+        run(&mut pair.source, schema);
+        Self { pair, programs }
+    }
+
+    fn command(&self, options: &[&str]) -> Command {
+        import_command(&self.pair, &self.pair.postgres.address().dsn(), &self.programs, options)
+    }
+
+    /// Runs the command, which must succeed. Returns what it has printed.
+    #[track_caller]
+    fn succeed(&self, options: &[&str]) -> String {
+        outcome(&mut self.command(options)).unwrap()
+    }
+
+    #[track_caller]
+    fn fail(&self, options: &[&str]) -> String {
+        outcome(&mut self.command(options)).unwrap_err()
+    }
+}
+
+fn import_command(pair: &Pair, from: &str, programs: &Path, options: &[&str]) -> Command {
     let to = pair.partita.address().dsn();
     let mut command = command(&["import", "--from", from, "--to", &to, "--pg-bin"]);
-    let output = command.arg(programs).args(options).env("PGPASSWORD", PASSWORD).output().unwrap();
+    command.arg(programs).args(options).env("PGPASSWORD", PASSWORD);
+    command
+}
+
+/// Runs the command. Returns whether it has succeeded, and all that it has printed.
+fn import(pair: &Pair, from: &str, programs: &Path, options: &[&str]) -> (bool, String) {
+    let output = import_command(pair, from, programs, options).output().unwrap();
     (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 

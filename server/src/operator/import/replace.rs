@@ -1,0 +1,98 @@
+//! Gives tables of the source the rows that the target has, where no subscription has done so.
+//!
+//! The rows arrive as texts in a temporary table, and only those that differ are deleted and
+//! inserted. So an old row that breaks a NOT VALID constraint stays. A function of the table's
+//! owner does that, because a constraint or an index may call that role's code.
+
+use futures::{SinkExt, TryStreamExt};
+use types::text::quoting::quote_literal;
+
+use super::side::Side;
+use super::suspended::Suspended;
+use super::tables::{RELATIONS, Table};
+use super::{Result, say};
+
+/// `source` is a superuser's open transaction. No trigger, rule or foreign key acts on the changes.
+pub(super) async fn replace_rows(
+    tables: &[(&String, &Table)],
+    target: &Side,
+    source: &Side,
+) -> Result<()> {
+    if tables.is_empty() {
+        return Ok(());
+    }
+    let Suspended { mut disable, mut enable } = Suspended::of(source).await?;
+    for name in source.relations("relforcerowsecurity").await? {
+        if tables.iter().any(|(replaced, _)| **replaced == name) {
+            disable += &format!("ALTER TABLE {name} NO FORCE ROW LEVEL SECURITY;");
+            enable += &format!("ALTER TABLE {name} FORCE ROW LEVEL SECURITY;");
+        }
+    }
+    source.execute("SET session_replication_role = replica").await?;
+    source.change_schema(&disable).await?;
+    for (name, table) in tables {
+        let owner = format!(
+            "SELECT relowner::regrole FROM {RELATIONS} WHERE name = {}",
+            quote_literal(name)
+        );
+        let (owner, body) = (source.value(&owner).await?, quote_literal(&merge(name, table)));
+        source
+            .change_schema(&format!(
+                "CREATE TEMPORARY TABLE incoming (line text COLLATE \"C\");
+                GRANT SELECT ON pg_temp.incoming TO {owner};
+                CREATE FUNCTION pg_temp.merge_incoming() RETURNS void LANGUAGE sql
+                    SECURITY DEFINER AS {body};
+                ALTER FUNCTION pg_temp.merge_incoming() OWNER TO {owner}"
+            ))
+            .await?;
+        let rows = fetch(name, table, target, source).await?;
+        source.execute("ANALYZE pg_temp.incoming").await?;
+        source.run_user_code("SELECT pg_temp.merge_incoming()").await?;
+        let drop = "DROP FUNCTION pg_temp.merge_incoming(); DROP TABLE pg_temp.incoming";
+        source.change_schema(drop).await?;
+        say(&format!("Copied {rows} rows of {name} back."))?;
+    }
+    source.change_schema(&enable).await?;
+    source.execute("SET session_replication_role = origin").await
+}
+
+/// A row of the table `t` as a text.
+fn line(table: &Table) -> String {
+    let columns: Vec<String> = table.columns.iter().map(|it| format!("t.{}", it.name)).collect();
+    format!("ROW({})::pg_catalog.text", columns.join(", "))
+}
+
+/// Fills the temporary table, and returns the number of rows.
+async fn fetch(name: &str, table: &Table, target: &Side, source: &Side) -> Result<u64> {
+    let copy = format!("COPY (SELECT {} FROM {} t) TO STDOUT", line(table), table.rows_of(name));
+    let rows = target.client.copy_out(&copy).await;
+    let sink = source.client.copy_in("COPY pg_temp.incoming FROM STDIN").await;
+    let mut rows = std::pin::pin!(rows.map_err(target.failed())?);
+    let mut sink = std::pin::pin!(sink.map_err(source.failed())?);
+    while let Some(row) = rows.try_next().await.map_err(target.failed())? {
+        sink.feed(row).await.map_err(source.failed())?;
+    }
+    sink.finish().await.map_err(source.failed())
+}
+
+/// The statements that delete the surplus copies of each row, and insert the missing ones.
+fn merge(name: &str, table: &Table) -> String {
+    let (rows, line) = (table.rows_of(name), line(table));
+    let present = format!("SELECT t.tableoid, t.ctid, {line} COLLATE \"C\" AS line FROM {rows} t");
+    let wanted = "SELECT line, count(*) AS wanted FROM pg_temp.incoming GROUP BY line";
+    let stored = table.columns.iter().filter(|it| !it.is_generated).map(|it| it.name.as_str());
+    let stored: Vec<&str> = stored.collect();
+    let values: Vec<String> = stored.iter().map(|column| format!("(whole).{column}")).collect();
+    let list = if stored.is_empty() { String::new() } else { format!("({})", stored.join(", ")) };
+    format!(
+        "DELETE FROM {rows} WHERE (tableoid, ctid) IN (SELECT tableoid, ctid
+            FROM (SELECT *, row_number() OVER (PARTITION BY line) AS nth FROM ({present}) p) p
+            LEFT JOIN ({wanted}) w USING (line) WHERE nth > coalesce(wanted, 0));
+        INSERT INTO {name} {list} OVERRIDING SYSTEM VALUE SELECT {} FROM (
+            SELECT line::{name} AS whole FROM ({wanted}) w
+            LEFT JOIN (SELECT line, count(*) AS kept FROM ({present}) p GROUP BY line) p
+                USING (line),
+            generate_series(1, wanted - coalesce(kept, 0)) OFFSET 0) missing",
+        values.join(", ")
+    )
+}
