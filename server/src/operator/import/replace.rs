@@ -79,7 +79,11 @@ async fn fetch(name: &str, table: &Table, target: &Side, source: &Side) -> Resul
 fn merge(name: &str, table: &Table) -> String {
     let (rows, line) = (table.rows_of(name), line(table));
     let present = format!("SELECT t.tableoid, t.ctid, {line} COLLATE \"C\" AS line FROM {rows} t");
-    let wanted = "SELECT line, count(*) AS wanted FROM pg_temp.incoming GROUP BY line";
+    // The text of a value can depend on the search path, so the incoming rows are printed again.
+    let wanted = format!(
+        "SELECT line::{name}::pg_catalog.text COLLATE \"C\" AS line, count(*) AS wanted
+        FROM pg_temp.incoming GROUP BY 1"
+    );
     let stored = table.columns.iter().filter(|it| !it.is_generated).map(|it| it.name.as_str());
     let stored: Vec<&str> = stored.collect();
     let values: Vec<String> = stored.iter().map(|column| format!("(whole).{column}")).collect();
