@@ -98,6 +98,8 @@ pub(crate) struct Compiler<'a> {
     pub(crate) locks_rows: Cell<bool>,
     /// The tables that this is about; none: all.
     pub(crate) locked_names: RefCell<Vec<String>>,
+    /// The relations in FROM of the query that is being locked, each with a clause that covers it.
+    pub(crate) locked_items: RefCell<Vec<(std::sync::Arc<tree::Item>, tree::LockClause)>>,
     /// WITH queries that are carried out by themselves.
     pub(crate) parts: RefCell<Vec<BoundPart>>,
 
@@ -162,6 +164,7 @@ impl<'a> Compiler<'a> {
             securing: RefCell::default(),
             locks_rows: Cell::default(),
             locked_names: RefCell::default(),
+            locked_items: RefCell::default(),
             locking: RefCell::default(),
             with_row_keys: Cell::new(false),
             steps_left: Cell::new(STEPS_MAX + length),

@@ -10,7 +10,7 @@
 //! | `recursion`, `search_cycle`, `materialized_ctes` | recursive WITH queries; their SEARCH and CYCLE clauses; how often a WITH query runs |
 //! | `inherited_order`, `keyed_rows`, `row_order` | pass the order of a FROM item on to the result, and to aggregates |
 //! | `tids` | which columns hold the `ctid` of rows |
-//! | `row_locks`, `after_locks`, `locked_view_order`, `cursor` | FOR UPDATE; DECLARE CURSOR and WHERE CURRENT OF |
+//! | `row_locks`, `after_locks`, `locked_view`, `locked_view_order`, `cursor` | FOR UPDATE; DECLARE CURSOR and WHERE CURRENT OF |
 
 mod after_locks;
 pub(crate) mod cursor;
@@ -23,6 +23,7 @@ pub(crate) mod joins;
 mod json_table;
 mod keyed_rows;
 pub(crate) mod limit;
+mod locked_view;
 mod locked_view_order;
 pub(crate) mod materialized_ctes;
 pub(crate) mod ordering;

@@ -10,12 +10,13 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use functions::context::{ParameterTypes, SessionSettings};
+use functions::typed_expr::TypedExpr;
 use logical::relation::with_stack;
 use tree::Query;
 
 use crate::context::Compiler;
 use crate::context::plan::Plan;
-use crate::context::relation::Output;
+use crate::context::relation::{Output, Relation};
 use crate::context::scope::{ScopeColumn, ScopeTable};
 use crate::error::Result;
 
@@ -41,10 +42,22 @@ impl Compiler<'_> {
         view: &Arc<ViewInfo>,
     ) -> Result<(Plan, ScopeTable)> {
         let relation = self.in_view(info, view, |query| self.query(query, None, None))?;
-        let named = relation.columns.iter().zip(&info.columns);
-        let outputs =
-            named.map(|(column, shown)| Output { name: shown.name.clone(), ..column.clone() });
-        let relation = self.project(relation.plan, outputs.collect())?;
+        self.view_rows(info, view, relation).map(|(plan, table, _)| (plan, table))
+    }
+
+    /// The same from the compiled query, with the values of its columns beyond those of the view.
+    pub(crate) fn view_rows(
+        &self,
+        info: &RelationInfo,
+        view: &ViewInfo,
+        mut relation: Relation,
+    ) -> Result<(Plan, ScopeTable, Vec<TypedExpr>)> {
+        for (column, shown) in relation.columns.iter_mut().zip(&info.columns) {
+            column.name.clone_from(&shown.name);
+        }
+        let relation = self.project(relation.plan, relation.columns)?;
+        let more = relation.columns.iter().skip(info.columns.len()).map(|it| it.value.clone());
+        let more = more.collect();
         let mut columns = Vec::with_capacity(relation.columns.len());
         for (column, shown) in relation.columns.iter().zip(&info.columns) {
             columns.push(ScopeColumn {
@@ -63,7 +76,7 @@ impl Compiler<'_> {
             ..ScopeTable::default()
         };
         let plan = if view.is_barrier { relation.plan.behind_barrier() } else { relation.plan };
-        Ok((plan, table))
+        Ok((plan, table, more))
     }
 }
 

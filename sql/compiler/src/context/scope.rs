@@ -43,6 +43,8 @@ pub(crate) struct ScopeTable {
     pub(crate) primary_key: Vec<usize>,
     /// For a table: where its row is in the plan.
     pub(crate) row: Option<ScopeRow>,
+    /// For a view or a join with an alias: the rows inside of it that a locking clause locks.
+    pub(crate) inner_rows: Option<Vec<InnerRow>>,
 
     /// The item stands on the side of an outer join that may be missing.
     pub(crate) optional: bool,
@@ -96,6 +98,22 @@ impl ScopeTable {
 
     pub(crate) fn system_column(&self, name: &str) -> Option<&ScopeColumn> {
         self.system.iter().find(|column| column.name == name)
+    }
+
+    /// The rows of tables that a locking clause on this item locks.
+    pub(crate) fn rows_to_lock(&self) -> Vec<InnerRow> {
+        let own = self.row.iter().map(|row| {
+            // Rows of a view are its table's, and want the privilege to change the view.
+            let origin = self.columns.first().and_then(|column| column.origin);
+            InnerRow {
+                relation: row.relation,
+                identity: row.identity(),
+                changed: Some(origin.map_or(row.relation, |(relation, _)| relation)),
+                is_optional: false,
+            }
+        });
+        let all = own.chain(self.inner_rows.iter().flatten().cloned());
+        all.map(|row| InnerRow { is_optional: row.is_optional || self.optional, ..row }).collect()
     }
 
     fn all_columns(&self) -> impl Iterator<Item = &ScopeColumn> {
@@ -172,6 +190,17 @@ impl ScopeRow {
         };
         [hidden(ROW_KEY, Scalar::Bytea), hidden(ROW_VERSION, Scalar::Int8), table]
     }
+}
+
+/// The row of a table inside of another FROM item.
+#[derive(Clone, Debug)]
+pub(crate) struct InnerRow {
+    pub(crate) relation: Oid,
+    pub(crate) identity: RowIdentity,
+    /// The relation that the role must be allowed to change, unless that has been noted.
+    pub(crate) changed: Option<Oid>,
+    /// An outer join inside of the item may leave it out.
+    pub(crate) is_optional: bool,
 }
 
 /// The row's identity: key, version, and the oid of its table, which may be one that

@@ -66,7 +66,10 @@ impl Compiler<'_> {
                 let column = |it: &ColumnRef| {
                     source.scope.table(it.item).ok_or_else(missing)?.column(it.number).cloned()
                 };
-                let table = ScopeTable::of(item, shown.iter().map(column).collect::<Result<_>>()?);
+                let mut table =
+                    ScopeTable::of(item, shown.iter().map(column).collect::<Result<_>>()?);
+                let inner = source.scope.tables.iter().flat_map(ScopeTable::rows_to_lock);
+                table.inner_rows = Some(inner.collect());
                 return Ok(Source { plan: source.plan, scope: table.into() });
             }
             SourceKind::Functions { calls, with_ordinality } => {
@@ -98,7 +101,7 @@ impl Compiler<'_> {
     ) -> Result<Source> {
         let info = self.relation(relation)?;
         self.note_use(info.oid, AccessKind::Select, []);
-        let (plan, table) = self.scan(&info)?;
+        let (plan, table) = self.locked_view(&info, item)?.map_or_else(|| self.scan(&info), Ok)?;
         let commands: &[char] =
             if outer.is_none() && self.locks(item) { &['r', 'w'] } else { &['r'] };
         Ok(Source {
@@ -205,6 +208,7 @@ impl Compiler<'_> {
                 has_descendants: info.tree.is_some(),
             }),
 
+            inner_rows: None,
             optional: false,
         };
         Ok((plan, table))

@@ -17,7 +17,6 @@ use functions::resolve::{self, SetReturning};
 use functions::routines::as_call;
 use functions::typed_expr::TypedExpr;
 use logical::nested::add_references;
-use tree::keywords::{LockPolicy, RowLockStrength};
 use tree::{Body, FromItem, Item, ItemId, LockClause, Node, Query, Select, SourceKind};
 
 use crate::accesses::AccessKind;
@@ -28,7 +27,7 @@ use crate::context::environment::Environment;
 use crate::context::outer_references::{referenced, refers_to};
 use crate::context::plan::one_row;
 use crate::context::relation::{Output, Relation};
-use crate::context::scope::{Scope, ScopeRow};
+use crate::context::scope::Scope;
 use crate::error::{CompileError, Result};
 use crate::given_rows::locked_rows;
 
@@ -59,7 +58,8 @@ impl Compiler<'_> {
             }
             None => ctes,
         };
-        let select = &with_inherited(select, clauses);
+        let (select, items) = with_inherited(select, clauses);
+        let (select, items) = (&select, self.locked_items.replace(items));
         let no_scope = Scope::default();
         let env = Environment::new(&no_scope, outer, ctes, "LIMIT");
         let mut locks = Vec::new();
@@ -88,6 +88,7 @@ impl Compiler<'_> {
         });
         self.locks_rows.set(before);
         self.locked_names.replace(names);
+        self.locked_items.replace(items);
         let (mut relation, late) = bound?;
         let [mut offset, mut limit] = self.row_counts(query, &env)?;
         if query.with_ties {
@@ -241,7 +242,7 @@ impl Compiler<'_> {
 
     /// What is locked; returns the columns that identify these rows: a [`RowIdentity`] for
     /// each lock.
-    fn lock_targets(
+    pub(super) fn lock_targets(
         &self,
         scope: &Scope,
         select: &Select,
@@ -250,51 +251,34 @@ impl Compiler<'_> {
     ) -> Result<Vec<Output>> {
         let mut nullable = Vec::new();
         select.from.iter().for_each(|item| nullable_items(item, false, &mut nullable));
-        let mut chosen: Vec<(&ScopeRow, RowLockStrength, LockPolicy)> = Vec::new();
-        for clause in clauses {
-            for table in scope.tables.iter().filter(|table| clause.covers(table.id)) {
-                let Some(row) = &table.row else {
-                    if !clause.tables.is_empty() && !is_derived(select, table.id) {
-                        return Err(no_table(clause, &table.name));
-                    }
-                    continue;
-                };
-                if nullable.contains(&table.id) {
+        let mut outputs = Vec::new();
+        for table in &scope.tables {
+            let own: Vec<&LockClause> = clauses.iter().filter(|it| it.covers(table.id)).collect();
+            let strength = own.iter().map(|clause| clause.strength).max();
+            let Some((strength, policy)) = strength.zip(own.iter().map(|it| it.policy).max())
+            else {
+                continue;
+            };
+            if let Some(clause) = own.iter().find(|clause| !clause.tables.is_empty())
+                && table.row.is_none()
+                && table.inner_rows.is_none()
+                && !is_derived(select, table.id)
+            {
+                return Err(no_table(clause, &table.name));
+            }
+            for row in table.rows_to_lock() {
+                if nullable.contains(&table.id) || row.is_optional && table.row.is_none() {
                     let what = format!(
                         "FOR {} cannot be applied to the nullable side of an outer join",
-                        clause.strength.clause()
+                        own[0].strength.clause()
                     );
                     return Err(CompileError::new(SqlState::FEATURE_NOT_SUPPORTED, what));
                 }
-                let policy = clause.policy;
-                match chosen.iter_mut().find(|(other, ..)| other.reference == row.reference) {
-                    Some((_, strength, before)) => {
-                        *strength = (*strength).max(clause.strength);
-                        *before = (*before).max(policy);
-                    }
-                    None => chosen.push((row, clause.strength, policy)),
-                }
+                row.changed.into_iter().for_each(|it| self.note_use(it, AccessKind::Update, []));
+                locks.push(BoundRowLock { relation: row.relation, strength, policy });
+                let output = |value| Output { name: String::new(), value, origin: None };
+                outputs.extend(row.identity.map(output));
             }
-        }
-        let mut outputs = Vec::with_capacity(2 * chosen.len());
-        for (row, strength, policy) in chosen {
-            // Rows of a view are its table's, and want the privilege to change the view.
-            let named = scope
-                .tables
-                .iter()
-                .find(|table| table.row.as_ref().is_some_and(|of| of.reference == row.reference));
-            let origin = named.and_then(|table| table.columns.first()?.origin);
-            self.note_use(
-                origin.map_or(row.relation, |(relation, _)| relation),
-                AccessKind::Update,
-                [],
-            );
-            locks.push(BoundRowLock { relation: row.relation, strength, policy });
-            outputs.extend(row.identity().map(|value| Output {
-                name: String::new(),
-                value,
-                origin: None,
-            }));
         }
         Ok(outputs)
     }
@@ -315,7 +299,7 @@ fn not_allowed(clause: &str, with: &str) -> CompileError {
 }
 
 /// Checks the clauses of a SELECT; aggregates and the like are found when it is compiled.
-fn check_select(select: &Select, clause: &str) -> Result<()> {
+pub(super) fn check_select(select: &Select, clause: &str) -> Result<()> {
     if select.distinct.is_some() {
         return Err(not_allowed(clause, "DISTINCT clause"));
     }
@@ -362,17 +346,29 @@ fn nullable_items(item: &FromItem, is_nullable: bool, ids: &mut Vec<ItemId>) {
 }
 
 /// The SELECT, with the clauses of its query in those subqueries of FROM that they are about: these
-/// lock their own rows.
-fn with_inherited(select: &Select, clauses: &[LockClause]) -> Select {
-    let mut select = select.clone();
-    for FromItem { first, joins } in &mut select.from {
+/// lock their own rows. Also returns each relation in FROM with each clause that is about it.
+pub(super) fn with_inherited(
+    select: &Select,
+    clauses: &[LockClause],
+) -> (Select, Vec<(Arc<Item>, LockClause)>) {
+    let (mut select, mut relations) = (select.clone(), Vec::new());
+    let mut pending: Vec<&mut FromItem> = select.from.iter_mut().collect();
+    while let Some(FromItem { first, joins }) = pending.pop() {
         for source in [first].into_iter().chain(joins.iter_mut().map(|join| &mut join.right)) {
-            let SourceKind::Subquery(query) = &mut source.kind else { continue };
-            let about = clauses.iter().filter(|clause| clause.covers(source.item.id));
-            query.locks.extend(about.map(|clause| LockClause { tables: Vec::new(), ..*clause }));
+            let item = Arc::clone(&source.item);
+            let about = clauses.iter().filter(|clause| clause.covers(item.id));
+            let about = about.map(|clause| LockClause { tables: Vec::new(), ..*clause });
+            match &mut source.kind {
+                SourceKind::Subquery(query) => query.locks.extend(about),
+                SourceKind::Relation(..) => {
+                    relations.extend(about.map(|clause| (Arc::clone(&item), clause)))
+                }
+                SourceKind::Joined(inner, _) => pending.push(inner),
+                _ => {}
+            }
         }
     }
-    select
+    (select, relations)
 }
 
 fn is_derived(select: &Select, item: ItemId) -> bool {

@@ -92,7 +92,7 @@ impl Compiler<'_> {
         Ok((relation, late))
     }
 
-    fn select_rows(
+    pub(super) fn select_rows(
         &self,
         select: &Select,
         query: &Query,
