@@ -276,7 +276,7 @@ fn refreshed<'a>(
     }
     let declared =
         session.current_types(&prepared.bound.parameters).iter().copied().map(Some).collect();
-    let fresh = session.prepare(&prepared.statement, declared)?;
+    let fresh = session.prepare(&prepared.as_prepared(), declared)?;
     // Where a column comes from may change.
     let without_origin = |column: &OutputColumn| OutputColumn { origin: None, ..column.clone() };
     if !fresh.columns().iter().map(without_origin).eq(prepared.columns().iter().map(without_origin))

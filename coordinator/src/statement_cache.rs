@@ -32,6 +32,7 @@ use syntax::ast::{Kind, visit};
 use syntax::literals::{self, Literal, Parameterised, Which};
 use syntax::parse::{ParsedStatement, parse_statements};
 use syntax::statement::Statement;
+use types::format_settings::FormatSettings;
 use types::value::text_input;
 
 /// Statements that are kept of each kind.
@@ -56,6 +57,8 @@ struct CacheKey {
     text: Arc<str>,
     database: Oid,
     settings: Arc<str>,
+    /// The formats for its constants, if those of the settings would read them differently.
+    literal_format: Option<String>,
     temporary_schema: Option<Arc<str>>,
     declared: Vec<Option<SqlType>>,
 }
@@ -71,6 +74,7 @@ impl CacheKey {
             text,
             database: view.state().own_database(),
             settings: Arc::clone(session.settings.binding_key()),
+            literal_format: None,
             temporary_schema: session.temporary_schema.clone(),
             declared,
         }
@@ -194,7 +198,11 @@ impl StatementCache {
             return Ok(Arc::new(Prepared::bind(session, statement, declared)?));
         }
         let view = session.view();
-        let key = CacheKey::new(session, &view, statement.shared_text(), declared);
+        let mut key = CacheKey::new(session, &view, statement.shared_text(), declared);
+        let own = statement.literal_format.as_deref();
+        key.literal_format = own
+            .filter(|own| !own.reads_like(session.settings.format()))
+            .map(|own| format!("{:?}", FormatSettings { transaction_micros: 0, ..*own }));
         let found = self.0.lock().by_key.get(&key);
         if let Some(found) = found.filter(|found| found.holds_in(view.state())) {
             return Ok(Arc::new(Prepared::new(view, Arc::clone(&found.outcome))));

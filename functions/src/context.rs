@@ -23,7 +23,7 @@ use datafusion::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionO
 use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use serde::{Deserialize, Serialize};
 use types::format_settings::{
-    ByteaOutput, DateFormat, DateOrder, FormatSettings, IntervalStyle, TimeZone,
+    ByteaOutput, DateFormat, DateOrder, FormatSettings, IntervalStyle, TimeZone, XmlSettings,
 };
 
 use crate::error::FunctionError;
@@ -125,7 +125,8 @@ impl Default for SessionSettings {
     }
 }
 
-/// The settings as they travel: the time zone as text.
+/// The settings as they travel: the time zone as text. [`XmlSettings`] other than the default
+/// follow as a second value, which nodes before protocol 17 do not read.
 #[derive(Serialize, Deserialize)]
 struct WireSettings {
     date_format: DateFormat,
@@ -228,12 +229,21 @@ impl SessionSettings {
             backend_pid: self.backend_pid,
             version: Some(self.version).filter(|version| *version != PostgresVersion::V15),
         };
-        rmp_serde::to_vec(&wire).expect("plain data always serialises")
+        let mut bytes = rmp_serde::to_vec(&wire).expect("plain data always serialises");
+        if format.xml != XmlSettings::default() {
+            bytes.extend(rmp_serde::to_vec(&format.xml).expect("plain data always serialises"));
+        }
+        bytes
     }
 
     /// Reads what [`Self::to_bytes`] wrote; `None` when it is something else.
-    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let wire: WireSettings = rmp_serde::from_slice(bytes).ok()?;
+    pub fn from_bytes(mut bytes: &[u8]) -> Option<Self> {
+        let wire: WireSettings = rmp_serde::from_read(&mut bytes).ok()?;
+        let xml: XmlSettings = if bytes.is_empty() {
+            XmlSettings::default()
+        } else {
+            rmp_serde::from_slice(bytes).ok()?
+        };
         let time_zone = match wire.time_zone.strip_prefix('@') {
             Some(seconds) => TimeZone::Fixed(seconds.parse().ok()?),
             None => types::datetime::zone::named(&wire.time_zone)
@@ -249,6 +259,7 @@ impl SessionSettings {
                 extra_float_digits: wire.extra_float_digits,
                 bytea_output: wire.bytea_output,
                 array_nulls: wire.array_nulls,
+                xml,
                 transaction_micros: wire.format_transaction_micros,
             },
             user: wire.user.into(),

@@ -51,6 +51,15 @@ pub enum ByteaOutput {
     Escape,
 }
 
+/// xmloption and xmlbinary.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct XmlSettings {
+    /// Text is read as a document, and not as content.
+    pub reads_documents: bool,
+    /// `bytea` is written in hexadecimal digits, and not in base64.
+    pub writes_hex: bool,
+}
+
 /// All of them. Cheap to copy.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct FormatSettings {
@@ -62,6 +71,7 @@ pub struct FormatSettings {
     pub bytea_output: ByteaOutput,
     /// array_nulls: whether a bare `NULL` in the text of an array is no text.
     pub array_nulls: bool,
+    pub xml: XmlSettings,
     /// When the transaction began, microseconds since 1970 UTC: what 'now', 'today' mean in a
     /// literal.
     pub transaction_micros: i64,
@@ -77,7 +87,19 @@ impl Default for FormatSettings {
             extra_float_digits: 1,
             bytea_output: ByteaOutput::Hex,
             array_nulls: true,
+            xml: XmlSettings::default(),
             transaction_micros: 0,
         }
+    }
+}
+
+impl FormatSettings {
+    /// Whether a text that names no moment, as `now` does, means the same under both.
+    pub fn reads_like(&self, other: &Self) -> bool {
+        let input = |it: &Self| {
+            let xml = it.xml.reads_documents;
+            (it.time_zone, it.date_order, it.interval_style, it.array_nulls, xml)
+        };
+        input(self) == input(other)
     }
 }

@@ -14,12 +14,13 @@ use futures::TryStreamExt;
 use logical::LogicalQuery;
 use query::access::paths::{Route, RouteKind};
 use query::describe::route_text;
+use row_plan::Costs;
 use syntax::parse::ParsedStatement;
 use syntax::statement::Statement;
 
 use crate::execute;
 use crate::point::PointPlan;
-use crate::prepared::Prepared;
+use crate::prepared::{Prepared, result_columns};
 use crate::read::by_rows::{self, ByRows, Wanted};
 use crate::read::local_rows::PlanInputs;
 use crate::read::select::{statement_context, with_transition_tables};
@@ -56,8 +57,9 @@ pub(crate) async fn execute(
         let statement = Arc::clone(&executed.statement.tree);
         let explain = Statement::Explain { options: options.clone(), statement };
         let declared = executed.bound.parameters.iter().copied().map(Some).collect();
-        let explain =
-            session.prepare(&ParsedStatement::empty().with_statement(explain), declared)?;
+        let mut explain = ParsedStatement::empty().with_statement(explain);
+        explain.literal_format = executed.as_prepared().literal_format;
+        let explain = session.prepare(&explain, declared)?;
         return execute::execute_inside_with(session, &explain, values).await;
     }
     if let BoundStatement::Rules(_) = statement {
@@ -69,7 +71,11 @@ pub(crate) async fn execute(
                 "EXPLAIN ANALYZE of a statement whose WITH list is carried out part by part",
             ));
         }
-        return Ok(explained(parts_lines(session, prepared, parts, parameters).await?, format));
+        return Ok(explained(
+            parts_lines(session, prepared, parts, parameters).await?,
+            prepared,
+            format,
+        ));
     }
     let bound = compiler::bound::Bound {
         statement: statement.clone(),
@@ -85,17 +91,33 @@ pub(crate) async fn execute(
         (point, _) if analyze && verb(statement).is_some() => {
             analyze_change(session, prepared, point, statement, parameters).await?
         }
-        (Some(point), _) if !analyze => point_lines(&point, statement),
+        (Some(point), _) if !analyze => {
+            let mut lines = point_lines(&point, statement);
+            let types: Vec<_> = result_columns(statement).iter().map(|it| it.ty.arrow()).collect();
+            let costs = Costs::of_point(&types).to_string();
+            lines.iter_mut().take(1).for_each(|line| line.push_str(&costs));
+            lines
+        }
         (_, Some(plan)) => {
             let plan = with_transition_tables(session, plan);
             plan_lines(session, prepared, &plan, analyze, parameters, statement).await?
         }
         _ => vec!["Utility statement".to_owned()],
     };
-    Ok(explained(text, format))
+    Ok(explained(text, prepared, format))
 }
 
-fn explained(text: Vec<String>, format: ExplainFormat) -> StatementResult {
+/// Whether the option COSTS is on.
+fn shows_costs(prepared: &Prepared) -> bool {
+    let Statement::Explain { options, .. } = prepared.statement.tree.as_ref() else { return true };
+    let costs = options.iter().rfind(|option| option.name == "costs");
+    costs.is_none_or(|option| option.flag().is_ok_and(|is_on| is_on))
+}
+
+fn explained(mut text: Vec<String>, prepared: &Prepared, format: ExplainFormat) -> StatementResult {
+    if !shows_costs(prepared) {
+        text.iter_mut().take(1).for_each(|line| line.truncate(Costs::split(line).0.len()));
+    }
     let text =
         if format == ExplainFormat::Text { text } else { vec![formats::document(&text, format)] };
     let rows = text.into_iter().map(|line| vec![Datum::Text(line)]).collect();
@@ -118,7 +140,7 @@ async fn parts_lines(
     for part in &parts.parts {
         given.add(&part.rows, &part.types, &[])?;
     }
-    let mut text = Vec::new();
+    let (mut text, mut costs) = (Vec::new(), String::new());
     let numbered = parts
         .parts
         .iter()
@@ -130,10 +152,16 @@ async fn parts_lines(
         text.push(title);
         if let Some(plan) = source(statement) {
             let plan = plan.with_rows(&given.parts);
-            let lines = plan_lines(session, prepared, &plan, false, parameters, statement).await?;
+            let mut lines =
+                plan_lines(session, prepared, &plan, false, parameters, statement).await?;
+            // The first line of all has the costs of the last plan.
+            if let Some(route) = lines.first_mut() {
+                costs = route.split_off(Costs::split(route).0.len());
+            }
             text.extend(lines.into_iter().map(|line| format!("  {line}")));
         }
     }
+    text.iter_mut().take(1).for_each(|line| line.push_str(&costs));
     Ok(text)
 }
 

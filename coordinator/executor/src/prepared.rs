@@ -23,6 +23,7 @@ use schema::settings::Settings;
 use syntax::parse::ParsedStatement;
 use syntax::statement::Statement;
 use syntax::variables::Names;
+use types::format_settings::FormatSettings;
 
 use crate::constraints::foreign_keys;
 use crate::constraints::foreign_keys::new_row::Parents;
@@ -94,6 +95,8 @@ pub struct Binding {
     /// For the wire: the description of these columns, in its usual form.
     pub description: OnceLock<Box<[u8]>>,
     settings_key: Arc<str>,
+    /// What its constants were read with.
+    literal_format: FormatSettings,
     /// The session's schema of temporary objects.
     temporary_schema: Option<Arc<str>>,
 }
@@ -154,6 +157,7 @@ impl Binding {
             columns,
             description: OnceLock::new(),
             settings_key: Arc::clone(session.settings.binding_key()),
+            literal_format: statement.literal_format.as_deref().map_or(settings.format, |it| *it),
             temporary_schema: settings.temporary_schema.clone(),
         };
         if let Some(around) = locked_value::around(&binding.bound) {
@@ -165,6 +169,16 @@ impl Binding {
                 Some((Arc::new(Self { point, ..binding.derived(around, Arc::default()) }), plan));
         }
         Ok(binding)
+    }
+
+    /// The statement for binding it again. The constants of a query or a change keep the meaning
+    /// that they had when it was prepared.
+    pub fn as_prepared(&self) -> ParsedStatement {
+        let mut statement = self.statement.clone();
+        if matches!(*statement.tree, Statement::Query(_)) {
+            statement.literal_format = Some(Arc::new(self.literal_format));
+        }
+        statement
     }
 
     /// Whether it touches one row by its key, and reads no others.
@@ -194,6 +208,7 @@ impl Binding {
             columns: Arc::clone(&self.columns),
             description: OnceLock::new(),
             settings_key: Arc::clone(&self.settings_key),
+            literal_format: self.literal_format,
             temporary_schema: self.temporary_schema.clone(),
         }
     }

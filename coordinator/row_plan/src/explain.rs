@@ -3,6 +3,7 @@
 //! A pipeline is shown as a tree whose root is its last step. Its rows are those of an execution,
 //! in all, or else estimates for one run of the pipeline.
 
+pub(crate) mod costs;
 mod expressions;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -35,6 +35,7 @@ mod steps;
 mod symbols;
 mod variants;
 
+pub use explain::costs::Costs;
 pub use operand::Arguments;
 pub use planner::Options;
 pub use run::prefetch::Guess;

@@ -98,6 +98,8 @@ pub struct Plan {
     basis: Basis,
     view: (CatalogVersion, u64),
     is_costly: bool,
+    /// See [`cost`].
+    cost: f64,
     /// What its row plan reads.
     reads: Vec<(Arc<Table>, Option<Arc<Index>>)>,
     scans: bool,
@@ -296,6 +298,7 @@ impl Plan {
             view: (estimator.catalog.version(), view),
             observed: estimator.observed.to_vec(),
             basis: estimator.basis.into_inner(),
+            cost: estimate.total(),
             is_costly: estimate.total() > cost::BATCH_SETUP + cost::BATCH_SCAN,
             reads,
             scans,
@@ -467,6 +470,9 @@ impl Plan {
 
     /// The same with its estimates.
     pub async fn explain(&self, execution: &Execution<'_>) -> Result<Vec<String>, Stop> {
-        explain::estimates(&self.steps, execution).await
+        let mut lines = explain::estimates(&self.steps, execution).await?;
+        let costs = explain::costs::Costs::of_plan(&self.steps, self.cost).to_string();
+        lines.iter_mut().take(1).for_each(|route| route.push_str(&costs));
+        Ok(lines)
     }
 }

@@ -40,6 +40,7 @@ use types::format_settings::FormatSettings;
 use types::text::encodings::Charset;
 
 use self::auto_explain::AutoExplain;
+pub use self::derived::split_identifiers;
 use self::planning::Planning;
 use self::registry::{Definition, Kind, REGISTRY, definition};
 pub use self::values::parse_bool;

@@ -9,7 +9,7 @@ use types::text::encodings;
 use types::value::text_output;
 use types::xml::{self, XPath};
 
-use crate::definition::{Args, Definition, aliased, fail, row, text};
+use crate::definition::{Args, Definition, fail, row, text};
 
 pub(crate) fn definitions() -> Vec<Definition> {
     let mut out = vec![
@@ -42,9 +42,16 @@ pub(crate) fn definitions() -> Vec<Definition> {
         // Each element's name and content.
         row("xml forest(variadic any) xml", forest).nullable().stable(),
     ];
-    out.extend(aliased("xml_is_well_formed xml_is_well_formed_content", "(text) bool", |a| {
-        Ok(Datum::Bool(xml::parse(a.text(0)?, false).is_ok()))
-    }));
+    out.extend([
+        row("xml_is_well_formed_content(text) bool", |a| {
+            Ok(Datum::Bool(xml::parse(a.text(0)?, false).is_ok()))
+        }),
+        row("xml_is_well_formed(text) bool", |a| {
+            let is_document = a.settings().format.xml.reads_documents;
+            Ok(Datum::Bool(xml::parse(a.text(0)?, is_document).is_ok()))
+        })
+        .stable(),
+    ]);
     for arguments in ["text,xml", "text,xml,text[]"] {
         out.push(row(&format!("xpath({arguments}) xml[]"), |a| {
             Ok(Datum::Array(evaluate(a, true)?.values.into_iter().map(Datum::Text).collect()))
@@ -115,7 +122,10 @@ fn write(
             return Ok(());
         }
         Datum::Bool(truth) => truth.to_string(),
-        Datum::Bytea(bytes) if ty.scalar == Scalar::Bytea => encodings::encode(bytes, "base64")?,
+        Datum::Bytea(bytes) if ty.scalar == Scalar::Bytea => match format.xml.writes_hex {
+            true => encodings::encode(bytes, "hex")?.to_ascii_uppercase(),
+            false => encodings::encode(bytes, "base64")?,
+        },
         Datum::Date(_) | Datum::Timestamp(_) => moment(value, ty, format)?,
         _ => text_output::to_text(value, ty, format),
     };

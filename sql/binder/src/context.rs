@@ -73,6 +73,12 @@ impl<'a> Binder<'a> {
         Self { names, is_own, ..self }
     }
 
+    /// For a text whose constants are read with other settings.
+    #[must_use]
+    pub fn reading_with(self, settings: &'a SessionSettings) -> Self {
+        Self { settings, ..self }
+    }
+
     /// For the stored text of a view, a policy or a rule. It sees no variables.
     #[must_use]
     pub fn in_definition(self, uses: &'a [ViewUse]) -> Self {

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use binder::Binder;
 use binder::schema::CatalogView;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
@@ -52,9 +53,11 @@ fn compile_with(
         live_readers: Cell::new(live_readers),
         ..Compiler::new(view, settings, &parameters, statement.text().len())
     };
+    let reader = statement.literal_format.as_deref();
+    let reader = reader.map(|format| SessionSettings { format: *format, ..settings.clone() });
     let bound = match names.is_some_and(Names::is_definition) {
-        true => compiler.in_definition(|| compiler.statement(&statement.tree))?,
-        false => compiler.statement(&statement.tree)?,
+        true => compiler.in_definition(|| compiler.statement(&statement.tree, None))?,
+        false => compiler.statement(&statement.tree, reader.as_ref())?,
     };
     let readers = compiler.live_readers.get();
     if compiler.missing_rows.get() == MissingRows::Wanted {
@@ -84,17 +87,29 @@ fn compile_with(
 }
 
 impl Compiler<'_> {
-    fn statement(&self, tree: &Arc<Statement>) -> Result<BoundStatement> {
+    /// `reader` has the settings for the constants of a query, if they are not the session's.
+    fn statement(
+        &self,
+        tree: &Arc<Statement>,
+        reader: Option<&SessionSettings>,
+    ) -> Result<BoundStatement> {
         Ok(match tree.as_ref() {
             Statement::Empty => BoundStatement::Empty,
-            Statement::Query(query) => self.query_statement(&self.binder().statement(query)?)?,
+            Statement::Query(query) => {
+                let binder: Binder<'_> = self.binder();
+                let binder = match reader {
+                    Some(reader) => binder.reading_with(reader),
+                    None => binder,
+                };
+                self.query_statement(&binder.statement(query)?)?
+            }
             Statement::Routine(RoutineStatement::Call(call)) => {
                 self.procedure_call(&self.binder().procedure(call)?)?
             }
             Statement::Cursor(cursor) => self.cursor(cursor)?,
             Statement::Explain { options, statement } => {
                 let (analyze, verbose, format) = explain_options(options)?;
-                let statement = Box::new(self.statement(statement)?);
+                let statement = Box::new(self.statement(statement, reader)?);
                 BoundStatement::Explain {
                     analyze,
                     verbose,

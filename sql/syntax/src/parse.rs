@@ -9,6 +9,7 @@ use std::sync::Arc;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::tokenizer::Token;
+use types::format_settings::FormatSettings;
 
 use crate::ast::{Expr, ObjectName, Query, TypeName};
 use crate::legacy::unmark;
@@ -26,6 +27,8 @@ pub struct ParsedStatement {
     /// The whole text that it stood in: error positions count from its beginning.
     source: Arc<str>,
     pub tree: Arc<Statement>,
+    /// What its constants are read with, if not with the session's settings.
+    pub literal_format: Option<Arc<FormatSettings>>,
     /// The variables of the program that it stands in.
     pub names: Option<Arc<dyn Names>>,
     /// It is built in, and may name relations by their oids ([`ObjectName::of_oid`]).
@@ -43,6 +46,7 @@ impl ParsedStatement {
             text,
             source,
             tree,
+            literal_format: None,
             names: None,
             is_own: false,
             ignores_rules: false,

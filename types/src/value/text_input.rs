@@ -78,7 +78,7 @@ fn parse_scalar(text: &str, ty: SqlType, settings: &FormatSettings) -> Result<Da
         }
         Scalar::Jsonb => Datum::Text(parse::to_jsonb(text)?),
         Scalar::Jsonpath => Datum::Text(Path::parse(text)?.to_string()),
-        Scalar::Xml => Datum::Text(crate::xml::parse(text, false)?),
+        Scalar::Xml => Datum::Text(crate::xml::parse(text, settings.xml.reads_documents)?),
 
         Scalar::Oid => Datum::Oid(parse_oid(text)?),
         object_name!() => Datum::Oid(crate::system::object_names::parse(text, ty.scalar)?),

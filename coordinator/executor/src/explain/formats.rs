@@ -6,6 +6,7 @@ use std::vec::IntoIter;
 
 use common::types::Scalar;
 use compiler::bound::ExplainFormat;
+use row_plan::Costs;
 use types::json::quote;
 
 /// The indentation of each level of operators.
@@ -86,7 +87,9 @@ fn written(query: &Entries, lines: &[String], format: ExplainFormat) -> String {
 fn query(lines: &[String]) -> Entries {
     let (mut before, mut after, mut nodes) =
         (Entries::new(), Entries::new(), Vec::<(usize, Entries)>::new());
+    let costs = lines.first().and_then(|line| Costs::split(line).1);
     for line in lines {
+        let line = Costs::split(line).0;
         let text = line.trim_start();
         let depth = (line.len() - text.len()) / STEP;
         if let Some(route) = text.strip_prefix("Route: ") {
@@ -118,6 +121,14 @@ fn query(lines: &[String]) -> Entries {
     let plans = plans(&mut nodes.into_iter().peekable(), 0);
     let mut plans = plans.into_iter();
     let mut first = plans.next().unwrap_or_default();
+    if let Some(Costs { total, rows, width }) = costs {
+        first.push(("Startup Cost", Value::Number("0.00".to_owned())));
+        first.push(("Total Cost", Value::Number(format!("{total:.2}"))));
+        if first.iter().all(|(name, _)| *name != "Plan Rows") {
+            first.push(("Plan Rows", Value::Number(format!("{rows:.0}"))));
+        }
+        first.push(("Plan Width", Value::Number(width.to_string())));
+    }
     // A change of rows stands above the plan that finds them.
     let others: Vec<Entries> = plans.collect();
     if !others.is_empty() {

@@ -51,6 +51,8 @@ impl Settings {
             }
             "row_security" => self.row_security = value == "on",
             "array_nulls" => self.format.array_nulls = value == "on",
+            "xmloption" => self.format.xml.reads_documents = value == "document",
+            "xmlbinary" => self.format.xml.writes_hex = value == "hex",
             "transform_null_equals" => self.null_equals = value == "on",
             "default_text_search_config" => self.search.configuration = Some(value.into()),
             _ if let Some(at) = THRESHOLDS.iter().position(|known| *known == name) => {
@@ -89,10 +91,10 @@ impl Settings {
         Ok(())
     }
 
+    /// The key has all formats, because a plan may hold a constant that was computed with any.
     pub(super) fn refresh_binding_key(&mut self) {
-        let format = &self.format;
         self.binding_key = format!(
-            "{}|{}|{}|{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}|{:?}",
+            "{}|{}|{}|{}|{}|{}|{}|{}|{:?}|{:?}|{:?}|{:?}",
             self.version.major(),
             self.roles.current().oid,
             self.row_security,
@@ -101,12 +103,8 @@ impl Settings {
             self.replaces_rows,
             self.runs_as_owner,
             self.restricts_views,
-            format.array_nulls,
             self.search_path,
-            format.time_zone,
-            format.date_order,
-            format.date_format,
-            format.interval_style,
+            self.format,
             self.planning,
             self.search,
         )
@@ -156,7 +154,7 @@ pub(super) fn parse_freshness(text: &str) -> Option<FreshnessSetting> {
 }
 
 /// The names of a list such as `"$user", public`; `None` when it is malformed.
-fn split_identifiers(list: &str) -> Option<Vec<String>> {
+pub fn split_identifiers(list: &str) -> Option<Vec<String>> {
     let mut names = Vec::new();
     let mut rest = list.trim();
     while !rest.is_empty() {
