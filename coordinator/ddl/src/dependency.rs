@@ -2,9 +2,10 @@
 //! makes with CASCADE.
 //!
 //! There is one file for each kind of object that others depend on: relations, columns, unique
-//! keys, routines and types.
+//! keys, routines and types. `constant_dependents` has the definitions that only name an object.
 
 pub(crate) mod column_dependents;
+pub(crate) mod constant_dependents;
 pub(crate) mod extension_dependents;
 pub(crate) mod key_dependents;
 pub(crate) mod relation_dependents;

@@ -1,5 +1,5 @@
-//! User-defined functions and procedures (`routines`, `parameters`), and the `aggregates`,
-//! `operators` and `casts` built on them.
+//! User-defined functions and procedures (`routines`, `parameters`, `standard_body`), and the
+//! `aggregates`, `operators` and `casts` built on them.
 //!
 //! [`routines::execute`] is the entry point for all of these. This folder only defines routines; it
 //! does not run them.
@@ -9,3 +9,4 @@ mod casts;
 mod operators;
 mod parameters;
 pub(crate) mod routines;
+mod standard_body;

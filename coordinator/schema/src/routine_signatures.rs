@@ -207,18 +207,39 @@ pub fn result(routine: &Routine) -> (RoutineType, Option<String>) {
 pub fn settings(routine: &Routine) -> Vec<(String, String)> {
     let parts = |option: &String| {
         let (name, value) = option.strip_prefix("SET ")?.split_once(" TO ")?;
-        let unquoted = |text: &str| {
-            text.strip_prefix('\'')
-                .and_then(|text| text.strip_suffix('\''))
-                .map(|text| text.replace("''", "'"))
-        };
-        let values: Vec<String> = value
-            .split(", ")
-            .map(|text| unquoted(text).unwrap_or_else(|| text.to_owned()))
-            .collect();
-        Some((name.to_owned(), values.join(", ")))
+        let name = name.replace('"', "");
+        let value = setting_value(value, name == "search_path");
+        // The names with capitals are among those that are reported.
+        let spelled = crate::settings::Settings::reported_name(&name).map(str::to_owned);
+        Some((spelled.unwrap_or(name), value))
     };
     routine.options.iter().filter_map(parts).collect()
+}
+
+/// The text of a stored list of values. In a list of names, each string is one name.
+fn setting_value(list: &str, has_names: bool) -> String {
+    let (mut values, mut pieces) = (Vec::new(), list.split(", "));
+    while let Some(piece) = pieces.next() {
+        let escaped = piece.strip_prefix("E'");
+        let Some(start) = escaped.or_else(|| piece.strip_prefix('\'')) else {
+            values.push(piece.to_owned());
+            continue;
+        };
+        // A string goes on until it has its closing quote; those inside are doubled.
+        let mut text = start.to_owned();
+        let mut quotes = start.matches('\'').count();
+        while quotes % 2 == 0
+            && let Some(more) = pieces.next()
+        {
+            quotes += more.matches('\'').count();
+            text = text + ", " + more;
+        }
+        text.pop();
+        let text = text.replace("''", "'");
+        let text = if escaped.is_some() { text.replace("\\\\", "\\") } else { text };
+        values.push(if has_names { types::text::quoting::quote_ident(&text) } else { text });
+    }
+    values.join(", ")
 }
 
 /// Whether a routine runs as its owner, or with settings of its own: its body means something else

@@ -45,6 +45,11 @@ impl Printer<'_> {
                 .catalog
                 .relation_by_oid(Oid(*oid))
                 .map(|(schema, name)| self.relation_name(&schema, &name)),
+            (Datum::Oid(oid), Scalar::Regtype) => self
+                .settings
+                .types
+                .value_type(Oid(*oid))
+                .map(|ty| self.type_name(ty.without_typmod())),
             _ => self.search_object(value, ty),
         };
         named.unwrap_or_else(|| to_text(value, ty, &self.settings.format))

@@ -42,7 +42,8 @@ const WITHOUT_DATAFUSION: [&str; 13] = [
     "sql/printer",
 ];
 /// The files that parse a client's statements, or those in the body of a routine.
-const PARSING_STATEMENTS: [&str; 7] = [
+const PARSING_STATEMENTS: [&str; 8] = [
+    "coordinator/ddl/src/routine/standard_body.rs",
     "coordinator/routines/src/call.rs",
     "coordinator/routines/src/cursors.rs",
     "coordinator/routines/src/evaluate.rs",

@@ -77,6 +77,15 @@ impl Removals {
         Self { spared: parts.chain(gone.iter().copied()).collect(), ..Self::default() }
     }
 
+    /// Lets later removals from a table start from the form that these changes give it.
+    pub(crate) fn take_tables(&mut self, changes: &[Change]) {
+        for change in changes.iter().rev() {
+            if let Change::AlterTable(table) = change {
+                self.tables.entry(table.oid).or_insert_with(|| table.clone());
+            }
+        }
+    }
+
     /// Something that has its changes already: its name, and what it depends on.
     pub(crate) fn add(&mut self, oid: Oid, name: String, on: &str, changes: Vec<Change>) {
         if !self.spared.contains(&oid) {

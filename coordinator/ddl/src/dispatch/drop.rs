@@ -23,6 +23,7 @@ use syntax::statement::object::{DropObjects, ObjectType};
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
 use crate::change::transaction::refuse_pending;
 use crate::database::drop_schema;
+use crate::dependency::constant_dependents::drop_naming;
 use crate::dependency::key_dependents::{cascade_to_foreign_keys, referencing_keys};
 use crate::dependency::relation_dependents::{
     add_partitions, defaults_using, drop_dependents, heirs,
@@ -69,9 +70,15 @@ pub(super) async fn execute(
             ObjectType::Relation(ObjectKind::View) => Change::DropView(*oid),
             _ => Change::DropTable(*oid),
         }));
-        // A view may depend on several of the objects.
+        drop_naming(&context, session, *cascade, &mut changes)?;
+        // A view or a cast may depend on several of the objects.
         let mut dropped = HashSet::new();
-        changes.retain(|it| !matches!(it, Change::DropView(oid) | Change::DropTable(oid) if !dropped.insert(*oid)));
+        changes.retain(|it| match it {
+            Change::DropView(oid) | Change::DropTable(oid) | Change::DropCast(oid) => {
+                dropped.insert(*oid)
+            }
+            _ => true,
+        });
         changes.extend(partitioned_tables(&context.state, &gone)?);
         if changes.is_empty()
             || propose(session, context.state.version(), &changes).await?.is_some()

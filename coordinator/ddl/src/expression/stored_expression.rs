@@ -15,7 +15,10 @@ use syntax::ast::{Argument, Expr, Kind, Literal, ObjectName, TypeName};
 
 use crate::lookup::context::DdlContext;
 
-/// A tree with oids in place of the names of relations in its constants.
+/// From this protocol on, nodes read the user-defined type in a stored `regtype` constant.
+const REGTYPE_PROTOCOL: u32 = 17;
+
+/// A tree with oids in place of the names of relations and user-defined types in its constants.
 pub(crate) fn with_oids<T: Clone + Node>(tree: &T, context: &DdlContext) -> Result<T, Report> {
     let mut tree = tree.clone();
     visit::try_change(&mut tree, |part| with_oid(part, context))?;
@@ -59,7 +62,7 @@ pub(super) fn regclass() -> TypeName {
 }
 
 /// Replaces the name with the oid in `nextval('name')` and its relatives, and in
-/// `'name'::regclass`.
+/// `'name'::regclass` and `'name'::regtype`.
 fn with_oid(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
     let is_regclass = |ty: &TypeName| ty.built_in_name() == Some("regclass") && !ty.is_array;
     match &mut part.kind {
@@ -74,6 +77,19 @@ fn with_oid(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
                         .or_else(|| lookup::oid_of(state, schema, name))
                 })?;
                 found.iter().for_each(|oid| *text = oid.to_string());
+            }
+        }
+        Kind::Cast(value, ty)
+            if ty.built_in_name() == Some("regtype")
+                && !ty.is_array
+                && context.state.all_speak(REGTYPE_PROTOCOL) =>
+        {
+            if let Kind::Literal(Literal::String(text)) = &mut value.kind
+                && let Ok(name) = syntax::parse::parse_type(text)
+                && let Ok(named) = binder::expr::type_name::sql_type(&name, &context.settings)
+                && context.state.user_types().by_either_oid(named.oid()).is_some()
+            {
+                *text = named.oid().to_string();
             }
         }
         Kind::Call(call) if is_of_sequence(&call.name) => {

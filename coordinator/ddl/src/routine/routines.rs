@@ -18,12 +18,14 @@ use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use schema::privileges::check_routine;
+use schema::settings::split_identifiers;
 use syntax::ast::{Expr, ObjectName, TypeName, visit};
 use syntax::statement::operator_and_cast::{CastStatement, OperatorStatement};
 use syntax::statement::routine::{
     ArgumentSyntax, ArgumentWord, CreateRoutine, ReturnsSyntax, RoutineChange, RoutineName,
     RoutineOption, RoutineStatement, RoutineWord,
 };
+use syntax::statement::setting::SettingChange;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -77,7 +79,11 @@ async fn execute_open(
         let context = DdlContext::of(session);
         let changes = match statement {
             RoutineStatement::Create(create) => {
-                let routine = definition(&context, create)?;
+                let options = with_current_values(session, &create.options)?;
+                let routine = definition(
+                    &context,
+                    &CreateRoutine { options, ..CreateRoutine::clone(create) },
+                )?;
                 let name = (&create.name, is_temporary);
                 vec![put(session, prepared, &context, name, routine, create.or_replace).await?]
             }
@@ -106,7 +112,7 @@ async fn execute_open(
             }
             RoutineStatement::Alter { kind, routine, change } => {
                 let found = find_routine(&context, *kind, routine)?;
-                altered(&context, &found, change)?
+                altered(session, &context, &found, change)?
             }
             RoutineStatement::Comment { kind, routine, text } => {
                 vec![comment_change(&context, *kind, routine, text.as_deref())?]
@@ -369,6 +375,9 @@ fn definition(context: &DdlContext, create: &CreateRoutine) -> Result<Routine, R
         knows_refcursor: true,
     };
     apply(&mut routine, &create.options);
+    if create.has_standard_body {
+        routine.body = super::standard_body::qualified(&routine.body, context);
+    }
     if !create.options.iter().any(|option| matches!(option, RoutineOption::Body(_))) {
         return wrong("no function body specified");
     }
@@ -411,6 +420,24 @@ fn result_type(
     Ok(result)
 }
 
+/// The options with the session's value in place of each FROM CURRENT.
+fn with_current_values(
+    session: &SessionState,
+    options: &[RoutineOption],
+) -> Result<Vec<RoutineOption>, Report> {
+    let resolved = |option: &RoutineOption| {
+        let RoutineOption::Current(name) = option else { return Ok(option.clone()) };
+        let value = session.settings.show(name)?;
+        let values = match name.as_str() {
+            "search_path" => split_identifiers(&value).filter(|names| !names.is_empty()),
+            _ => Some(vec![value]),
+        };
+        let values = values.unwrap_or_else(|| vec![String::new()]);
+        Ok(RoutineOption::Other(SettingChange::Set { name: name.clone(), values }.clause()))
+    };
+    options.iter().map(resolved).collect()
+}
+
 fn apply(routine: &mut Routine, options: &[RoutineOption]) {
     for option in options {
         match option {
@@ -424,6 +451,8 @@ fn apply(routine: &mut Routine, options: &[RoutineOption]) {
                 }
             }
             RoutineOption::Strict(strict) => routine.is_strict = *strict,
+            // `with_current_values` has replaced it.
+            RoutineOption::Current(_) => {}
             RoutineOption::Other(text) if text.is_empty() => {}
             RoutineOption::Other(text) if text == "SECURITY INVOKER" => {
                 routine.options.retain(|known| !known.starts_with("SECURITY "))
@@ -494,6 +523,7 @@ fn domain_of(context: &DdlContext, ty: &TypeName) -> Option<Oid> {
 }
 
 fn altered(
+    session: &SessionState,
     context: &DdlContext,
     routine: &Routine,
     change: &RoutineChange,
@@ -511,7 +541,7 @@ fn altered(
             };
             new.schema = context.state.schema_named(&name).ok_or_else(missing)?.oid;
         }
-        RoutineChange::Options(options) => apply(&mut new, options),
+        RoutineChange::Options(options) => apply(&mut new, &with_current_values(session, options)?),
     }
     let is_taken = |known: &Arc<Routine>| known.oid != new.oid && known.takes_the_same(&new);
     if context.state.routines_named(new.schema, &new.name).any(is_taken) {

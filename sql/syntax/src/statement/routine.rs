@@ -95,6 +95,8 @@ pub enum RoutineOption {
     /// `i`, `s` or `v`, as pg_proc has it.
     Volatility(char),
     Strict(bool),
+    /// SET … FROM CURRENT, with the name of its setting.
+    Current(String),
     /// Accepted and shown: COST, ROWS, PARALLEL, SECURITY, LEAKPROOF, SET. RESET takes back what
     /// SET has said.
     Other(String),
@@ -109,6 +111,8 @@ pub struct CreateRoutine {
     pub arguments: Vec<ArgumentSyntax>,
     pub returns: Option<ReturnsSyntax>,
     pub options: Vec<RoutineOption>,
+    /// Its body is written with RETURN or BEGIN ATOMIC, and not as a string.
+    pub has_standard_body: bool,
 }
 
 /// CALL or DO.
@@ -234,7 +238,9 @@ fn create(parser: &mut Parser<'_>, or_replace: bool, is_procedure: bool) -> Pars
     };
     let mut options = options(parser)?;
     let is_block = parser.is("begin");
-    if let Some(body) = standard_body(parser)? {
+    let body = standard_body(parser)?;
+    let has_standard_body = body.is_some();
+    if let Some(body) = body {
         if !options.iter().any(|option| matches!(option, RoutineOption::Language(_))) {
             options.push(RoutineOption::Language("sql".to_owned()));
         }
@@ -243,7 +249,15 @@ fn create(parser: &mut Parser<'_>, or_replace: bool, is_procedure: bool) -> Pars
             options.extend(self::options(parser)?);
         }
     }
-    Ok(CreateRoutine { or_replace, is_procedure, name, arguments, returns, options })
+    Ok(CreateRoutine {
+        or_replace,
+        is_procedure,
+        name,
+        arguments,
+        returns,
+        options,
+        has_standard_body,
+    })
 }
 
 /// `RETURN expression` or `BEGIN ATOMIC … END`, as the text of a body.
@@ -303,7 +317,10 @@ fn option(parser: &mut Parser<'_>) -> Parsed<Option<RoutineOption>> {
             ("returns null on null input", true),
             ("called on null input", false),
         ])?),
-        "set" | "reset" => RoutineOption::Other(setting::change(parser)?.clause()),
+        "set" | "reset" => match setting::change(parser)? {
+            setting::SettingChange::FromCurrent(name) => RoutineOption::Current(name),
+            change => RoutineOption::Other(change.clause()),
+        },
         "cost" | "rows" | "support" | "parallel" => {
             let word = parser.label()?.name;
             let value = match word.as_str() {

@@ -39,7 +39,7 @@ impl SettingChange {
     }
 
     /// As a routine stores it; empty if it changes nothing.
-    pub(super) fn clause(&self) -> String {
+    pub fn clause(&self) -> String {
         let quoted = |name: &str| name.split('.').map(quote_ident).collect::<Vec<_>>().join(".");
         match self {
             Self::Set { name, values } if !values.is_empty() => {

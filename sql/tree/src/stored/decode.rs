@@ -134,9 +134,10 @@ impl Decoder<'_> {
             (Datum::Array(all), _) if ty.is_array => {
                 Datum::Array(all.try_map(|it| self.constant(it, ty.element()).ok_or(())).ok()?)
             }
-            (Datum::Oid(oid), Scalar::Regclass | Scalar::Regconfig | Scalar::Regdictionary) => {
-                Datum::Oid(self.object(Oid(*oid)).0)
-            }
+            (
+                Datum::Oid(oid),
+                Scalar::Regclass | Scalar::Regconfig | Scalar::Regdictionary | Scalar::Regtype,
+            ) => Datum::Oid(self.object(Oid(*oid)).0),
             (Datum::Array(fields), Scalar::Row(row)) => {
                 let fields = row.definition().attributes.iter().enumerate().map(|(at, it)| {
                     let field = fields.get(at).filter(|_| !it.dropped).unwrap_or(&Datum::Null);

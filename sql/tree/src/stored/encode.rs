@@ -95,7 +95,7 @@ impl Encoder<'_> {
                 add(&mut self.classes, Oid(*oid));
                 Datum::Oid(self.object(Oid(*oid)).0)
             }
-            (Datum::Oid(oid), Scalar::Regconfig | Scalar::Regdictionary) => {
+            (Datum::Oid(oid), Scalar::Regconfig | Scalar::Regdictionary | Scalar::Regtype) => {
                 self.note_named(Oid(*oid));
                 Datum::Oid(self.object(Oid(*oid)).0)
             }
