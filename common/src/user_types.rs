@@ -233,6 +233,8 @@ pub struct UserTypes {
     pub default_collation: Option<Collation>,
     extensions: Directory<Extension>,
     text_search: Directory<Arc<SearchObject>>,
+    /// The row types of the system's relations.
+    system: Option<&'static UserTypes>,
     log: Option<Arc<LookupLog>>,
 }
 
@@ -318,6 +320,12 @@ impl UserTypes {
         self.text_search.by_oid.values().map(|named| (named.schema.as_str(), &named.value))
     }
 
+    /// A copy in which names and oids also find the row types of the system's relations.
+    #[must_use]
+    pub fn with_system(&self, system: &'static Self) -> Self {
+        Self { system: Some(system), ..self.clone() }
+    }
+
     /// A copy that reports each lookup whose answer depends on relations.
     #[must_use]
     pub fn logging_to(&self, log: &Arc<LookupLog>) -> Self {
@@ -350,6 +358,7 @@ impl UserTypes {
         self.types
             .named(schema, name)
             .or_else(|| self.relations.named(schema, name).map(|ty| &**ty))
+            .or_else(|| self.system?.named(schema, name))
     }
 
     /// The types of CREATE TYPE and CREATE DOMAIN.
@@ -398,6 +407,7 @@ impl UserTypes {
         self.types
             .get(oid)
             .or_else(|| self.of_relation(relation_of_row_type(oid)?).filter(|ty| ty.oid == oid))
+            .or_else(|| self.system?.by_oid(oid))
     }
 
     /// A type by its oid or by that of its arrays; whether it is the latter.
@@ -406,7 +416,8 @@ impl UserTypes {
         let found = self
             .by_oid(oid)
             .or_else(|| self.types.get(*self.elements.get(&oid)?))
-            .or_else(of_relation)?;
+            .or_else(of_relation)
+            .or_else(|| self.system?.of_relation(relation_of_row_type(oid)?))?;
         Some((found, found.array_oid == oid))
     }
 
@@ -415,7 +426,7 @@ impl UserTypes {
         self.types.name_of(oid).or_else(|| {
             let relation = relation_of_row_type(oid)?;
             self.log.iter().for_each(|log| log.add(Lookup::Relation(relation)));
-            self.relations.name_of(relation)
+            self.relations.name_of(relation).or_else(|| self.system?.name_of(oid))
         })
     }
 

@@ -20,7 +20,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{Array, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
-use datafusion::common::{DFSchema, TableReference};
+use datafusion::common::{DFSchema, ScalarValue, TableReference};
 use datafusion::config::ConfigOptions;
 use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use datafusion::execution::context::ExecutionProps;
@@ -329,14 +329,26 @@ pub fn checks_by_routines(expr: &Expr) -> bool {
 
 /// The value, if it has what is wanted.
 pub fn in_domain(value: TypedExpr, conditions: Arc<Conditions>) -> TypedExpr {
+    checked(value, None, conditions)
+}
+
+/// The same, or else another value of the type, which is not checked.
+pub fn in_domain_or(value: TypedExpr, other: TypedExpr, conditions: Arc<Conditions>) -> TypedExpr {
+    checked(value, Some(canonical(other).expr), conditions)
+}
+
+fn checked(value: TypedExpr, other: Option<Expr>, conditions: Arc<Conditions>) -> TypedExpr {
     let value = canonical(value);
     let volatility =
         conditions.expressions().into_iter().map(volatility).max().unwrap_or(Volatility::Immutable);
-    let function =
-        InDomain { signature: Signature::user_defined(volatility), ty: value.ty, conditions };
+    let signature = Signature::user_defined(volatility);
+    let function = InDomain { signature, ty: value.ty, conditions, has_other: other.is_some() };
     let func = Arc::new(ScalarUDF::new_from_impl(function));
     TypedExpr {
-        expr: Expr::ScalarFunction(ScalarFunction { func, args: vec![value.expr] }),
+        expr: Expr::ScalarFunction(ScalarFunction {
+            func,
+            args: [value.expr].into_iter().chain(other).collect(),
+        }),
         ..value
     }
 }
@@ -348,6 +360,40 @@ struct InDomain {
     ty: SqlType,
     conditions: Arc<Conditions>,
     signature: Signature,
+    /// A second argument replaces the values that are refused.
+    has_other: bool,
+}
+
+impl InDomain {
+    fn replace_refused(&self, args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+        let arrays = ColumnarValue::values_to_arrays(&args.args)?;
+        let [given, others] = arrays.as_slice() else {
+            return Err(crate::error::internal("a cast to a domain lacks its other value"));
+        };
+        let is_refusal = |error: &DataFusionError| {
+            let DataFusionError::External(error) = error else { return false };
+            error.downcast_ref::<Report>().is_some_and(|report| {
+                [SqlState::NOT_NULL_VIOLATION, SqlState::CHECK_VIOLATION].contains(&report.sqlstate)
+            })
+        };
+        let mut values = Vec::with_capacity(given.len());
+        for row in 0..given.len() {
+            let value = cell(given, row, self.ty).map_err(raise_row)?;
+            values.push(
+                match self.conditions.check(std::slice::from_ref(&value), &args.config_options) {
+                    Err(error) if is_refusal(&error) => {
+                        cell(others, row, self.ty).map_err(raise_row)?
+                    }
+                    outcome => outcome.map(|()| value)?,
+                },
+            );
+        }
+        let array = array_from(self.ty, &values).map_err(raise_row)?;
+        if args.args.iter().all(|it| matches!(it, ColumnarValue::Scalar(_))) {
+            return ScalarValue::try_from_array(&array, 0).map(ColumnarValue::Scalar);
+        }
+        Ok(ColumnarValue::Array(array))
+    }
 }
 
 impl Eq for InDomain {}
@@ -360,7 +406,7 @@ impl Hash for InDomain {
 
 impl ScalarUDFImpl for InDomain {
     fn name(&self) -> &'static str {
-        "in_domain"
+        if self.has_other { "in_domain_or" } else { "in_domain" }
     }
 
     fn signature(&self) -> &Signature {
@@ -376,6 +422,9 @@ impl ScalarUDFImpl for InDomain {
     }
 
     fn invoke_with_args(&self, args: ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
+        if self.has_other {
+            return self.replace_refused(&args);
+        }
         let Some(value) = args.args.into_iter().next() else {
             return Err(crate::error::internal("a cast to a domain without a value"));
         };

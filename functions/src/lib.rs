@@ -64,3 +64,4 @@ pub use vectorised::{DescribedCall, any_call, described_call, described_types};
 
 pub use library::system::statistics::{StatisticsColumn, statistics_columns};
 pub use library::system::transaction_ids::row_stamp;
+pub use library::system::view_functions::{ViewFunction, ViewFunctionColumn, view_function};

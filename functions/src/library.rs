@@ -58,6 +58,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         money::definitions(),
         system::statistics::definitions(),
         system::transaction_ids::definitions(),
+        system::view_functions::definitions(),
         io_functions::definitions(),
         information_schema::definitions(),
         monitoring::definitions(),

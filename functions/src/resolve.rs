@@ -52,7 +52,7 @@ pub use self::named_arguments::arrange as arrange_named_arguments;
 pub use self::quantified::{any_all, as_array, in_list};
 pub use self::quantified_rows::{any_all_rows, comparison_keys};
 pub use self::row_counts::row_count;
-pub use self::samples::{sample_percentage, sample_seed};
+pub use self::samples::{sample_percentage, sample_seed, sample_size};
 pub use self::set_returning::{defined_record_set, is_defined_record_set};
 pub use self::set_returning::{is_set_returning, set_returning};
 pub use self::sort_keys::{group_key_expr, sort_key_expr};

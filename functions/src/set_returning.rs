@@ -15,6 +15,7 @@ use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::datetime;
 use types::error::ValueError;
+use types::format_settings::TimeZone;
 
 use crate::definition::{Args, Call, Definition, columns_typed, fail, parse_type, row};
 use crate::error::{Result, internal};
@@ -61,6 +62,10 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("set_of_generate_series(timestamp,timestamp,interval) timestamp[]", timestamps),
         row("set_of_generate_series(timestamptz,timestamptz,interval) timestamptz[]", timestamps)
             .stable(),
+        row(
+            "set_of_generate_series(timestamptz,timestamptz,interval,text) timestamptz[]",
+            timestamps,
+        ),
         row("set_of_unnest(anyarray) anyarray", |a| {
             Ok(Datum::Array(a.array(0)?.iter().cloned().collect()))
         }),
@@ -130,8 +135,8 @@ fn integers(args: &Args<'_>, start: i64, stop: i64, step: i64) -> Result<Datum, 
 
 fn timestamps(args: &Args<'_>) -> Result<Datum, ValueError> {
     let (stop, step) = (args.timestamp(1)?, args.interval(2)?);
-    let zone = (args.call.result.scalar == Scalar::Timestamptz)
-        .then_some(args.settings().format.time_zone);
+    let has_zone = args.call.result.scalar == Scalar::Timestamptz;
+    let zone = has_zone.then(|| clock_zone(args, 3)).transpose()?;
     if step.infinite_sign().is_some() {
         return fail(SqlState::INVALID_PARAMETER_VALUE, "step size cannot be infinite");
     }
@@ -151,6 +156,17 @@ fn timestamps(args: &Args<'_>) -> Result<Datum, ValueError> {
             None => datetime::add_interval(value, step)?,
         };
         Ok(Some(Datum::Timestamp(value)))
+    })
+}
+
+/// The zone that an optional last argument names, or else the session's.
+pub(crate) fn clock_zone(args: &Args<'_>, at: usize) -> Result<TimeZone, ValueError> {
+    if args.len() <= at {
+        return Ok(args.settings().format.time_zone);
+    }
+    Ok(match datetime::zone_name(args.text(at)?)? {
+        datetime::ZoneName::Zone(zone) => zone,
+        datetime::ZoneName::Abbreviation(zone, _) => TimeZone::Named(zone),
     })
 }
 

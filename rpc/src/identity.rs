@@ -59,6 +59,13 @@ pub struct CatalogPosition {
     pub version: CatalogVersion,
 }
 
+impl ClusterId {
+    /// What PostgreSQL's clients know the cluster by: a positive `bigint`.
+    pub fn system_identifier(self) -> i64 {
+        (self.0 >> 65) as i64
+    }
+}
+
 /// A node's membership of a cluster. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Membership(Arc<OnceLock<ClusterId>>);

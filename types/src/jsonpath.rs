@@ -18,7 +18,7 @@ mod requirements;
 use std::fmt;
 use std::sync::Arc;
 
-pub use execute::{Options, exists, query, test};
+pub use execute::{Options, exists, query, query_with_moments, test};
 pub use requirements::Requirement;
 
 use common::tasks::{interrupt, stack};

@@ -5,6 +5,7 @@
 //! - From text to lexemes: [`tokens`] splits a text, [`dictionaries`] normalize the pieces, and
 //!   [`configurations`] says which dictionary gets which.
 //! - A query against a document: [`matching`], [`rank`], [`headline`].
+//! - [`rewrite`] replaces parts of a query.
 
 pub mod configurations;
 pub mod dictionaries;
@@ -15,4 +16,5 @@ pub mod matching;
 pub mod query;
 pub mod query_text;
 pub mod rank;
+pub mod rewrite;
 pub mod tokens;

@@ -44,6 +44,9 @@ pub struct UniqueConstraint {
     /// Of an exclusion constraint that was declared as a key with WITHOUT OVERLAPS.
     #[serde(default)]
     pub temporal: Option<TemporalKey>,
+    /// The columns of INCLUDE, while the table's own key enforces it. An index has its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub include: Vec<i16>,
 }
 
 /// A key whose last column is a range, which is never empty.

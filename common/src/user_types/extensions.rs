@@ -21,13 +21,14 @@ pub enum Extension {
     PgStatStatements,
     PgTrgm,
     Pgcrypto,
+    TsmSystemRows,
     Unaccent,
     UuidOssp,
     Vector,
 }
 
 /// Name, version and comment of each, in the order of the variants.
-const DESCRIPTIONS: [(Extension, &str, &str, &str); 13] = [
+const DESCRIPTIONS: [(Extension, &str, &str, &str); 14] = [
     (Extension::Bloom, "bloom", "1.0", "bloom access method - signature file based index"),
     (Extension::BtreeGin, "btree_gin", "1.3", "support for indexing common datatypes in GIN"),
     (Extension::BtreeGist, "btree_gist", "1.7", "support for indexing common datatypes in GiST"),
@@ -53,6 +54,7 @@ const DESCRIPTIONS: [(Extension, &str, &str, &str); 13] = [
         "text similarity measurement and index searching based on trigrams",
     ),
     (Extension::Pgcrypto, "pgcrypto", "1.3", "cryptographic functions"),
+    (Extension::TsmSystemRows, "tsm_system_rows", "1.0", "TABLESAMPLE by a number of rows"),
     (Extension::Unaccent, "unaccent", "1.1", "text search dictionary that removes accents"),
     (Extension::UuidOssp, "uuid-ossp", "1.1", "generate universally unique identifiers (UUIDs)"),
     (Extension::Vector, "vector", "0.8.1", "vector data type and ivfflat and hnsw access methods"),

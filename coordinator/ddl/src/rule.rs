@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use binder::dependencies::changed_columns;
+use binder::rules::RulePart;
 use catalog::format_14::Defined;
 use catalog::objects::ViewUse;
 use catalog::objects::rules::{Rule, RuleAction, RuleEvent};
@@ -141,13 +142,13 @@ fn define(
     let (context, view) = (DdlContext::of(session), session.view());
     let mut uses = vec![used(&context.state, relation, context.settings.version)];
     let mut returning = 0;
-    let mut stored = |query: Query| {
+    let mut stored = |query: Query, part: RulePart| {
         let mut query = explicit(&context, query, &uses[0]);
 
         refuse_absent_row(&query, event)?;
         returning += usize::from(query.returning_mut().is_some_and(|list| !list.is_empty()));
         let tree = checked_action(
-            with_oids(&query, &context)?,
+            (with_oids(&query, &context)?, part),
             (relation, change_of(event)),
             view.as_ref(),
             &context.settings,
@@ -158,7 +159,7 @@ fn define(
     let condition = create
         .condition
         .clone()
-        .map(|it| stored(Select::default().filtered(it).into()))
+        .map(|it| stored(Select::default().filtered(it).into(), RulePart::Condition))
         .transpose()?;
     let action = |action: &Statement| match action.clone() {
         Statement::Notify { .. } if condition.is_some() => Err(Report::new(
@@ -166,7 +167,7 @@ fn define(
             "rules with WHERE conditions can only have SELECT, INSERT, UPDATE, or DELETE actions",
         )),
         Statement::Notify { channel, payload } => Ok(RuleAction::Notify { channel, payload }),
-        Statement::Query(query) => stored(*query).map(RuleAction::Statement),
+        Statement::Query(query) => stored(*query, RulePart::Action).map(RuleAction::Statement),
         _ => Err(Report::internal("the action of a rule is no query")),
     };
     let actions = create.actions.iter().map(action).collect::<Result<_, _>>()?;

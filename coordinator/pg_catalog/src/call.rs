@@ -293,7 +293,13 @@ fn object_comment(system: &SystemContext, args: &Arguments<'_>) -> Result<Datum,
     let object = args.oid(0)?;
     let is_key = args.text(1).is_ok_and(|class| class == "pg_constraint")
         && objects::by_oid(&system.catalog, Oid(object)).is_some();
-    Ok(comment(system, object, if is_key { objects::KEY_CONSTRAINT.into() } else { 0 }))
+    let of_key = || comment(system, object, objects::KEY_CONSTRAINT.into());
+    Ok(match comment(system, object, 0) {
+        _ if is_key => of_key(),
+        // A key and its index may share their oid, and without a catalog it means either.
+        Datum::Null if args.len() == 1 => of_key(),
+        found => found,
+    })
 }
 
 fn user(system: &SystemContext, oid: u32) -> String {

@@ -284,7 +284,8 @@ impl SystemContext {
 
     /// A type that a user made, by its oid or by its array's; whether it is the array's.
     fn user_type(&self, oid: Oid) -> Option<(&Arc<UserType>, bool)> {
-        self.catalog.user_types().by_either_oid(oid)
+        let own = self.catalog.user_types().by_either_oid(oid);
+        own.or_else(|| self.settings.types.by_either_oid(oid))
     }
 
     pub(super) fn is_in_search_path(&self, schema: Oid) -> bool {
@@ -297,7 +298,7 @@ impl SystemContext {
     pub(super) fn is_user_type_visible(&self, oid: Oid) -> Option<bool> {
         let (ty, _) = self.user_type(oid)?;
         let schemas: Vec<String> = self.settings.relation_schemas().map(str::to_owned).collect();
-        let found = self.catalog.user_types().visible(&schemas, &ty.name);
+        let found = self.settings.types.visible(&schemas, &ty.name);
         Some(found.is_some_and(|found| found.oid == ty.oid))
     }
 

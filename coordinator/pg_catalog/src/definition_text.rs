@@ -292,9 +292,9 @@ pub(super) fn unique(table: &Table, key: &UniqueConstraint, index: Option<&Index
             (false, true) => "UNIQUE NULLS NOT DISTINCT",
             (false, false) => "UNIQUE",
         };
-    let include = index
-        .filter(|index| !index.include.is_empty())
-        .map(|index| format!(" INCLUDE ({})", names(table, &index.include)));
+    let include = Some(index.map_or(&key.include, |index| &index.include))
+        .filter(|include| !include.is_empty())
+        .map(|include| format!(" INCLUDE ({})", names(table, include)));
     let temporal = if key.temporal.is_some() { " WITHOUT OVERLAPS" } else { "" };
     format!("{kind} ({}{temporal}){}", names(table, &key.columns), include.unwrap_or_default())
 }

@@ -108,6 +108,7 @@ fn table() -> Table {
         uniques: vec![UniqueConstraint {
             temporal: None,
             operators: Vec::new(),
+            include: Vec::new(),
             oid: KEY,
             name: "t_pkey".into(),
             is_primary: true,

@@ -334,7 +334,7 @@ pub(super) fn outcome_of(result: StatementResult) -> Result<Outcome, Report> {
     Ok(match result {
         StatementResult::Rows { columns, rows, tag } => {
             let (count, is_change) = match &tag {
-                RowsTag::Fixed(tag) => (count_of(tag), tag != "SHOW"),
+                RowsTag::Fixed(tag) => (count_of(tag), tag.ends_with(|c: char| c.is_ascii_digit())),
                 _ => (0, false),
             };
             Outcome { rows: Some(RowReader::new(rows, &columns)?), columns, count, is_change }

@@ -189,8 +189,7 @@ fn declared_type(
         DeclaredType::RowOf(parts) if let Some(ty) = composite(parts, settings) => plain(ty)?,
         DeclaredType::RowOf(parts) => {
             let relation = relation(session, parts, settings)?;
-            let ty =
-                session.state().user_types().of_relation(relation.oid).map(|ty| ty.value_type());
+            let ty = settings.types.value_type(common::composites::row_type_oids(relation.oid).0);
             plain(ty.ok_or_else(|| {
                 Report::unsupported(format!("the row type of \"{}\"", relation.name))
             })?)?

@@ -216,14 +216,15 @@ impl<'s> Interpreter<'s> {
         if first.is_none() && into.is_strict {
             return Err(Report::new(SqlState::NO_DATA_FOUND, "query returned no rows"));
         }
-        if (into.is_strict || is_change) && rows.next().await?.is_some() {
+        // Only a change that is written in the function must not return a second row.
+        if (into.is_strict || is_change && sets_found) && rows.next().await?.is_some() {
             return Err(Report::new(SqlState::TOO_MANY_ROWS, "query returned more than one row")
                 .with_hint("Make sure the query returns a single row, or use LIMIT 1."));
         }
         self.row_count = u64::from(first.is_some());
         if sets_found {
             self.set_found(first.is_some());
-        } else if first.is_some() && !into.is_strict && !is_change {
+        } else if first.is_some() && !into.is_strict {
             // EXECUTE runs its query to the end, and ROW_COUNT shows that.
             while rows.next().await?.is_some() {
                 self.row_count += 1;

@@ -9,3 +9,4 @@ pub mod lookup;
 pub mod objects;
 pub mod operator_classes;
 pub mod pg_type;
+pub(crate) mod row_types;

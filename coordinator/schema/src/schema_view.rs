@@ -15,7 +15,7 @@ use catalog::state::CatalogState;
 use common::definitions::Stored;
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, IdMap, Oid};
-use common::user_types::{Lookup, LookupLog};
+use common::user_types::{Lookup, LookupLog, UserTypes};
 use common::version::PostgresVersion;
 use compiler::accesses::AccessKind;
 use compiler::{provider, source_of};
@@ -28,7 +28,7 @@ use query::access::table::PartitaTable;
 use query::access::table_tree::TableTree;
 use query::sampled_table::SampledTable;
 
-use crate::built_in::lookup;
+use crate::built_in::{lookup, row_types};
 use crate::partition_routing::PartitionRouter;
 use crate::privileges::{self, barred_schemas};
 use crate::target_table::TargetTable;
@@ -67,6 +67,8 @@ pub struct SchemaView {
     trees: Mutex<IdMap<Oid, Arc<TargetTree>>>,
     divisions: Mutex<HashMap<Oid, Option<Arc<PartitionRouter>>>>,
     routines: OnceLock<Arc<Routines>>,
+    /// See [`Self::types`]; for versions 15 and 18.
+    types: [OnceLock<Arc<UserTypes>>; 2],
     /// By role, the schemas that it may not look into.
     barred: Arc<Mutex<HashMap<Oid, SchemaNames>>>,
 }
@@ -103,6 +105,7 @@ impl SchemaView {
             trees: Mutex::default(),
             divisions: Mutex::default(),
             routines: OnceLock::new(),
+            types: Default::default(),
             barred: Arc::default(),
         }
     }
@@ -134,6 +137,12 @@ impl SchemaView {
     /// The state.
     pub fn state(&self) -> &Arc<CatalogState> {
         &self.state
+    }
+
+    /// The types that statements may name: those of the state, and the system's row types.
+    pub fn types(&self, version: PostgresVersion) -> &Arc<UserTypes> {
+        self.types[usize::from(version == PostgresVersion::V18)]
+            .get_or_init(|| Arc::new(self.state.user_types().with_system(row_types::all(version))))
     }
 
     /// The functions that users made, as calls find them.

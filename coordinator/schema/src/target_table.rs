@@ -165,6 +165,8 @@ impl TargetTable {
             let (condition, bound) = compile(&check.expression, Scalar::Bool.into())?;
             checks.push(CompiledCheck { name: check.name.clone(), condition, bound });
         }
+        // Programs name their constraints so that one guards another.
+        checks.sort_by(|a, b| a.name.cmp(&b.name));
         let mut domains = Vec::new();
         for (at, column) in table.visible_columns().enumerate() {
             domains.extend(guard(column.ty, column.domain, settings)?.map(|guard| (at, guard)));

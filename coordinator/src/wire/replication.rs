@@ -103,7 +103,7 @@ impl Client {
 }
 
 async fn identify(session: &SessionState) -> Result<Row, Report> {
-    let system = session.coordinator.cache.cluster().0 >> 65;
+    let system = session.coordinator.cache.cluster().system_identifier();
     Ok(vec![
         ("systemid", Scalar::Text, Some(system.to_string())),
         ("timeline", Scalar::Int4, Some("1".to_owned())),

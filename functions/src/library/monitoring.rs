@@ -18,6 +18,11 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("pg_last_wal_receive_lsn() pg_lsn", |_| Ok(Datum::Null)),
         row("pg_last_wal_replay_lsn() pg_lsn", |_| Ok(Datum::Null)),
         row("pg_last_xact_replay_timestamp() timestamptz", |_| Ok(Datum::Null)),
+        // Statistics are read again by each statement, and have no expressions.
+        row("pg_stat_get_snapshot_timestamp() timestamptz", |_| Ok(Datum::Null)),
+        row("pg_get_statisticsobjdef_expressions(oid) text[]", |_| Ok(Datum::Null)),
+        // No access method has phases of its own.
+        row("pg_indexam_progress_phasename(oid,int8) text", |_| Ok(Datum::Null)),
         row("mxid_age(xid) int4", |a| {
             Ok(Datum::Int4(match a.oid(0)? {
                 0 => i32::MAX,

@@ -9,3 +9,4 @@ mod sequences;
 pub(crate) mod session_information;
 pub(crate) mod statistics;
 pub(crate) mod transaction_ids;
+pub(crate) mod view_functions;

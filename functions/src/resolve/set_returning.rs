@@ -16,6 +16,7 @@ use crate::library::container::record_sets::{
     ACCESS_COLUMNS, ACCESS_LISTS, EACH, NUMBERED, OPTIONS, RECORDS, defined_key, key,
 };
 use crate::library::system::catalog_records;
+use crate::library::system::view_functions::view_function;
 use crate::literals::{literal, null};
 use crate::resolve::coercion::coerce;
 use crate::resolve::overloads::{Selection, apply, select};
@@ -49,8 +50,14 @@ pub fn set_returning(
             let named_columns = OUTPUTS.iter().find(|(known, _)| {
                 *known == name && candidate.definition.key.ends_with(" record[]")
             });
-            let ty = named_columns
-                .map_or_else(|| row_type(name, expr.ty), |(_, columns)| row_of(columns));
+            let ty = match (named_columns, view_function(name)) {
+                (Some((_, columns)), _) => row_of(columns),
+                (None, Some(function)) => {
+                    let columns = function.columns.iter().map(|it| (it.name.to_owned(), it.ty));
+                    Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into()
+                }
+                (None, None) => row_type(name, expr.ty),
+            };
             Ok(SetReturning {
                 expr,
                 columns: vec![(column_name(name).to_owned(), ty)],

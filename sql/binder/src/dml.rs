@@ -185,7 +185,8 @@ impl Binder<'_> {
         }
         let entry = relation_entry(relation_item(self.new_id(), name, info), Arc::clone(info));
         let item = Arc::clone(&entry.item);
-        scope.append(Scope::qualified(entry)).map(|()| Some(item))
+        let entries = vec![Entry { needs_name: true, ..entry }];
+        scope.append(Scope { entries, star: Vec::new() }).map(|()| Some(item))
     }
 }
 

@@ -20,6 +20,15 @@ use crate::scope::{Entry, Scope};
 
 /// What the FROM list of an action calls the changed rows. No client can write this name.
 const ROWS: &str = "\u{1}rule rows";
+/// The same in a condition, where a column needs no `old` or `new` before it.
+const OPEN_ROWS: &str = "\u{1}open rule rows";
+
+/// A condition, written as `SELECT WHERE …`, or an action.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RulePart {
+    Condition,
+    Action,
+}
 
 /// The rows that a change has, with their names.
 pub fn rows_of(change: AccessKind) -> &'static [(ItemId, &'static str)] {
@@ -42,29 +51,33 @@ impl<'a> Binder<'a> {
         self.stored_query(stored, |binder, text| {
             let mut action = parse_stored_query(text)?;
             let _ = action.accept(&mut OldNames { uses, view: binder.catalog });
-            binder.in_definition(uses).rule_action(action, relation, change)
+            binder.in_definition(uses).rule_part(action, RulePart::Action, relation, change)
         })
     }
 
-    /// Binds an action of a rule for a change of a relation. A condition is `SELECT WHERE …`.
-    pub fn rule_action(
+    /// Binds a part of a rule for a change of a relation.
+    pub fn rule_part(
         mut self,
-        action: ast::Query,
+        query: ast::Query,
+        part: RulePart,
         relation: &Arc<RelationInfo>,
         change: AccessKind,
     ) -> Result<Query> {
         self.rule = Some((Arc::clone(relation), change));
-        self.statement(&with_rows(action)?)
+        self.statement(&with_rows(query, if part == RulePart::Action { ROWS } else { OPEN_ROWS })?)
     }
 
     /// The changed rows, if a name in the FROM list of an action stands for them.
     pub(crate) fn changed_rows(&self, name: &ObjectName) -> Option<Scope> {
-        let (info, change) = self.rule.as_ref().filter(|_| name.last() == ROWS)?;
+        let (info, change) =
+            self.rule.as_ref().filter(|_| [ROWS, OPEN_ROWS].contains(&name.last()))?;
         let row = |(id, name): &(ItemId, &str)| Entry {
             relation: Some(Arc::clone(info)),
             ..Entry::new(relation_item(*id, name, info))
         };
-        Some(Scope { entries: rows_of(*change).iter().map(row).collect(), star: Vec::new() })
+        let entries: Vec<Entry> = rows_of(*change).iter().map(row).collect();
+        let open = entries.iter().filter(|_| name.last() == OPEN_ROWS);
+        Some(Scope { star: open.flat_map(Entry::star).collect(), entries })
     }
 }
 
@@ -101,8 +114,8 @@ impl Visitor for OldNames<'_> {
 }
 
 /// An action with the changed rows in its FROM list.
-fn with_rows(mut action: ast::Query) -> Result<ast::Query> {
-    let rows = ast::FromItem::from(ast::Source::table(ObjectName::new([ROWS])));
+fn with_rows(mut action: ast::Query, name: &str) -> Result<ast::Query> {
+    let rows = ast::FromItem::from(ast::Source::table(ObjectName::new([name])));
     match &mut action.body {
         ast::Body::Select(select) => select.from.insert(0, rows),
         ast::Body::Update(update) => update.from.insert(0, rows),
@@ -118,7 +131,7 @@ fn with_rows(mut action: ast::Query) -> Result<ast::Query> {
                 let given = row.iter().filter(|value| value.kind != ast::Kind::Default).cloned();
                 source.body = ast::Body::Select(Box::new(ast::Select::of(given)));
             }
-            insert.source = Some(Box::new(with_rows(source)?));
+            insert.source = Some(Box::new(with_rows(source, name)?));
         }
         ast::Body::Values(_) => {
             return Err(BindError::unsupported("a rule whose action has several rows of VALUES"));

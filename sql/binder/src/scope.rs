@@ -18,6 +18,8 @@ pub(crate) struct Entry {
     /// The relation whose rows it has.
     pub(crate) relation: Option<Arc<RelationInfo>>,
     pub(crate) has_system_columns: bool,
+    /// Bare names do not find its system columns.
+    pub(crate) needs_name: bool,
     /// How many of its last columns `*` leaves out.
     pub(crate) hidden: usize,
     /// The type of its rows, if that has a name and is no relation's.
@@ -75,6 +77,7 @@ impl Entry {
             item: item.into(),
             relation: None,
             has_system_columns: false,
+            needs_name: false,
             hidden: 0,
             row_type: None,
             is_value: false,
@@ -146,7 +149,10 @@ impl Scope {
     pub(crate) fn column(&self, name: &str) -> Result<Option<Expr>> {
         match self.listed(name)? {
             Some(column) => Ok(Some(column.value())),
-            None => only(self.entries.iter().filter_map(|entry| entry.unlisted(name)), name),
+            None => {
+                let open = self.entries.iter().filter(|entry| !entry.needs_name);
+                only(open.filter_map(|entry| entry.unlisted(name)), name)
+            }
         }
     }
 

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use binder::rules::RulePart;
 use binder::schema::{CatalogView, ColumnInfo, RelationInfo, RuleAction, RuleInfo};
 use common::definitions::Stored;
 use common::error::Report;
@@ -35,9 +36,9 @@ use crate::error::{CompileError, Result};
 const DEPTH_MAX: usize = 16;
 const ACTIONS_MAX: usize = 10_000;
 
-/// Binds and checks an action of a new rule for a change of a relation.
+/// Binds and checks a part of a new rule for a change of a relation.
 pub fn checked_action(
-    action: ast::Query,
+    (action, part): (ast::Query, RulePart),
     (relation, change): (Oid, AccessKind),
     view: &dyn CatalogView,
     settings: &SessionSettings,
@@ -51,7 +52,7 @@ pub fn checked_action(
     let info = compiler.relation_of(relation)?;
     let types: Vec<SqlType> = info.columns.iter().map(|column| column.ty).collect();
     let rows = changed_rows(&info, change, compiler.given_rows("changed", &types.repeat(2)), 0);
-    let action = compiler.binder().rule_action(action, &info, change)?;
+    let action = compiler.binder().rule_part(action, part, &info, change)?;
     let bound =
         compiler.in_rule((relation, change), &rows, || compiler.query_statement(&action))?;
     bound.returning().map_or(Ok(()), |list| check_returning(list, &info))?;

@@ -157,7 +157,11 @@ impl Printer<'_> {
     }
 
     fn sample(&self, sample: &Sample, level: Level<'_>) -> String {
-        let method = if sample.is_by_blocks { "system" } else { "bernoulli" };
+        let method = match (sample.is_counted, sample.is_by_blocks) {
+            (true, _) => "system_rows",
+            (false, true) => "system",
+            (false, false) => "bernoulli",
+        };
         let seed = clause(
             " REPEATABLE ",
             sample.seed.iter().map(|it| format!("({})", self.text(it, level))),

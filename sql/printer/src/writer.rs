@@ -133,7 +133,9 @@ impl<'a> Printer<'a> {
     }
 
     /// An expression that stands in no statement, over these rows.
-    pub(crate) fn standalone(self, value: &Expr, rows: &[Arc<Item>]) -> Definition {
+    pub(crate) fn standalone(mut self, value: &Expr, rows: &[Arc<Item>]) -> Definition {
+        // No query sets its lines in.
+        self.outdent = QUERY_INDENT;
         for row in rows {
             let mut shown = Shown::of(row, row.name.clone(), row.columns.iter().map(|it| &it.name));
             // A domain's value is no column, and is written as the keyword that it is.

@@ -249,6 +249,9 @@ pub struct Sample {
     pub is_by_blocks: bool,
     pub percent: Expr,
     pub seed: Option<Expr>,
+    /// SYSTEM_ROWS, for which `percent` is a number of rows.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_counted: bool,
 }
 
 /// A join with its right side.

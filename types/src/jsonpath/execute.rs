@@ -4,6 +4,7 @@ use common::sqlstate::SqlState;
 
 use super::Path;
 use super::evaluator::{Evaluator, Stop};
+use crate::datetime::moment::Moment;
 use crate::error::ValueError;
 use crate::format_settings::TimeZone;
 use crate::json::parse::{Json, parse_jsonb};
@@ -22,6 +23,25 @@ pub struct Options<'a> {
 /// `jsonb_path_query`: the canonical texts of all that the path finds; when silent, of what it
 /// finds before an error.
 pub fn query(path: &Path, document: &str, options: Options<'_>) -> Result<Vec<String>, ValueError> {
+    found(path, document, options, Json::to_text)
+}
+
+/// The same, with the value of each item that is a date or a time.
+pub fn query_with_moments(
+    path: &Path,
+    document: &str,
+    options: Options<'_>,
+) -> Result<Vec<(String, Option<Moment>)>, ValueError> {
+    let moment = |item: &Json| if let Json::Moment(it) = item { Some(*it) } else { None };
+    found(path, document, options, |item| (item.to_text(), moment(item)))
+}
+
+fn found<T>(
+    path: &Path,
+    document: &str,
+    options: Options<'_>,
+    shown: impl Fn(&Json) -> T,
+) -> Result<Vec<T>, ValueError> {
     let (document, variables) = (parse_jsonb(document)?, variables(options)?);
     let mut items = Vec::new();
     let outcome = Evaluator::new(path, &document, &variables, options.time_zone).query(
@@ -30,7 +50,7 @@ pub fn query(path: &Path, document: &str, options: Options<'_>) -> Result<Vec<St
         &mut items,
     );
     unless_silenced(outcome, options)?;
-    Ok(items.iter().map(|item| item.to_text()).collect())
+    Ok(items.iter().map(|item| shown(item)).collect())
 }
 
 /// `jsonb_path_exists`; `None` for an error when silent.

@@ -30,6 +30,8 @@ use crate::permissions::statement_checks::of_extension;
 const FIRST_PROTOCOL: u32 = 5;
 /// The same for the extension `vector`.
 const VECTOR_PROTOCOL: u32 = 15;
+/// The same for `tsm_system_rows`.
+const SYSTEM_ROWS_PROTOCOL: u32 = 17;
 
 pub(crate) async fn execute(
     session: &mut SessionState,
@@ -200,6 +202,9 @@ async fn create(
     of_extension(session, name, true)?;
     if extension == Extension::Vector {
         context.state.require_protocol(VECTOR_PROTOCOL, "the extension vector")?;
+    }
+    if extension == Extension::TsmSystemRows {
+        context.state.require_protocol(SYSTEM_ROWS_PROTOCOL, "the extension tsm_system_rows")?;
     }
     let schema = match options.iter().find(|option| option.0 == "schema") {
         Some((_, schema)) => schema_named(context, &schema.join("."))?,

@@ -376,6 +376,11 @@ pub(crate) fn refuse_pseudo_type(column: &str, ty: SqlType) -> Result<(), Report
             format!("column \"{column}\" has pseudo-type {}", ty.plain_name()),
         ));
     }
+    // The columns of a system relation differ between versions, and stored rows would not follow.
+    let relation = common::composites::relation_of_row_type(ty.scalar.oid());
+    if ty.scalar.is_row() && relation.is_some_and(|it| it < common::ids::FIRST_USER_OID) {
+        return Err(Report::unsupported("a column with the row type of a system relation"));
+    }
     Ok(())
 }
 

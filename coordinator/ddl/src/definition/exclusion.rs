@@ -73,6 +73,7 @@ impl TableBuilder<'_> {
             enforced_by,
             operators,
             temporal: draft.temporal,
+            include: Vec::new(),
         });
         new.table.triggers.push(Trigger {
             firing: TriggerFiring::Always,

@@ -124,6 +124,7 @@ pub(crate) fn copied_key(
         columns: names(&key.columns),
         timing: other.timing_of(key),
         temporal: key.temporal,
+        include: names(&key.include),
         ..UniqueDraft::default()
     };
     let Enforcement::Index(index) = key.enforced_by else { return draft };

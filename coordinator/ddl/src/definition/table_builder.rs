@@ -414,6 +414,7 @@ impl<'a> TableBuilder<'a> {
             && draft.timing.is_none()
             && sorted(&columns) == sorted(&new.table.partitioning.key_columns)
             && !new.table.uniques.iter().any(|u| u.enforced_by == Enforcement::TableKey);
+        let mut include = included_attnums(&new.table, &draft.include)?;
         let enforced_by = if is_key {
             Enforcement::TableKey
         } else {
@@ -424,18 +425,12 @@ impl<'a> TableBuilder<'a> {
             let map = self.map_of(new);
             let placement =
                 index_placement(&new.table, map.as_ref(), shape, None, &draft.parameters)?;
-            let included = |name: &String| {
-                new.table
-                    .column_named(name)
-                    .map(|c| c.attnum)
-                    .ok_or_else(|| missing_key_column(name))
-            };
             let (index, map) = self.index(
                 &new.table,
                 IndexDraft {
                     name: name.clone(),
                     columns: plain,
-                    include: draft.include.iter().map(included).collect::<Result<_, _>>()?,
+                    include: std::mem::take(&mut include),
                     unique: draft.timing.is_none(),
                     local: placement.local,
                     maintenance: placement.maintenance,
@@ -463,6 +458,7 @@ impl<'a> TableBuilder<'a> {
             enforced_by,
             operators: Vec::new(),
             temporal: None,
+            include,
         });
         new.table.triggers.extend(draft.timing.map(|timing| Trigger::of_key(oid, timing)));
         Ok(())
@@ -488,6 +484,14 @@ impl<'a> TableBuilder<'a> {
         }
         Ok(())
     }
+}
+
+/// The columns of a key's INCLUDE.
+pub(crate) fn included_attnums(table: &Table, names: &[String]) -> Result<Vec<i16>, Report> {
+    let attnum = |name: &String| {
+        table.column_named(name).map(|it| it.attnum).ok_or_else(|| missing_key_column(name))
+    };
+    names.iter().map(attnum).collect()
 }
 
 /// How a relation is partitioned, in words.

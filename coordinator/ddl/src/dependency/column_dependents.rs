@@ -59,7 +59,7 @@ pub(crate) fn without_column(table: &mut Table, number: i16, context: &DdlContex
         .map(|c| c.oid)
         .collect();
     table.checks.retain(|c| !checks.contains(&c.oid));
-    table.uniques.retain(|u| !u.columns.contains(&number));
+    table.uniques.retain(|u| !u.columns.contains(&number) && !u.include.contains(&number));
     table.foreign_keys.retain(|key| {
         let names_itself = key.referenced == table.oid && key.referenced_columns.contains(&number);
         !key.columns.contains(&number) && !names_itself

@@ -158,8 +158,16 @@ fn names(stored: &Stored, extension: Extension, context: &DdlContext) -> bool {
         !resolve::operator_exists(name) && extensions_needed(name).any(|known| known == extension)
     };
     let has_its_type = |part: &tree::Expr| Extension::of_type(part.ty.scalar) == Some(extension);
+    // Only pg_trgm gives symbols that are also built in a meaning for texts.
+    let is_its_operator = |it: &tree::Operator, operands: &[tree::Expr]| {
+        let of_texts = extension == Extension::PgTrgm
+            && operands.iter().all(|operand| matches!(operand.ty.scalar.category(), 'S' | 'X'))
+            && extensions_needed(&it.symbol).any(|known| known == extension);
+        it.oid.is_none() && (of_texts || is_only_its(&it.symbol))
+    };
     let is_its = |part: &tree::Expr| match &part.kind {
-        tree::Kind::Operator(it, _) => it.oid.is_none() && is_only_its(&it.symbol),
+        tree::Kind::Operator(it, operands) => is_its_operator(it, &operands[..]),
+        tree::Kind::AnyAll { operator, operands, .. } => is_its_operator(operator, &operands[..]),
         tree::Kind::Cast(_, tree::CastKind::Explicit) => has_its_type(part),
         _ => part.as_call().and_then(tree::Call::built_in_name).is_some_and(is_only_its),
     };
@@ -170,10 +178,19 @@ fn names(stored: &Stored, extension: Extension, context: &DdlContext) -> bool {
             let typed = || parts().skip(1).filter(|part| has_its_type(part));
             // A constant beside a column of the type goes with that column, as its default does.
             parts().any(is_its)
+                || extension == Extension::TsmSystemRows && samples_rows(&it.tree)
                 || typed().any(|part| part.as_constant().is_some())
                     && !typed().any(|part| matches!(part.kind, tree::Kind::Column(_)))
         }),
     }
+}
+
+/// Whether a definition has TABLESAMPLE SYSTEM_ROWS.
+fn samples_rows(definition: &tree::Expr) -> bool {
+    tree::Node::Expr(definition).sources().any(|source| match &source.kind {
+        tree::SourceKind::Relation(_, Some(sample)) => sample.is_counted,
+        _ => false,
+    })
 }
 
 fn names_in_text(text: &str, extension: Extension, is_only_its: impl Fn(&str) -> bool) -> bool {

@@ -29,8 +29,16 @@ pub(crate) fn elements(
     let is_ordered = Index::has_entries_by(method);
     let (mut columns, mut shown) = (Vec::new(), Vec::new());
     for tree in trees {
-        let column = element(tree, table, settings, &shown, is_ordered)?;
-        if let Some(method) = method.filter(|_| !is_ordered) {
+        // An index that is built as an ordinary one also takes the classes of btree.
+        let is_own = |method: &&str| {
+            let named = tree.class.as_ref().map(ObjectName::last);
+            !is_ordered
+                || *method == "brin"
+                    && named.is_some_and(|name| operator_classes::named(method, name).is_some())
+        };
+        let own = method.filter(is_own);
+        let column = element(tree, table, settings, &shown, is_ordered && own.is_none())?;
+        if let Some(method) = own {
             operator_classes::check(
                 method,
                 column.operator_class.as_deref(),

@@ -22,7 +22,7 @@ use crate::definition::inverted::unused_warning;
 use crate::definition::partition_key::refuse_new_key;
 use crate::definition::storage_parameters::{index_partitions_max, index_placement};
 use crate::definition::table_builder::{
-    NewTable, TableBuilder, attnums, compare_bytes, key_schema, sorted,
+    NewTable, TableBuilder, attnums, compare_bytes, included_attnums, key_schema, sorted,
 };
 use crate::index::build::{build, refuse_duplicates};
 use crate::lookup::context::DdlContext;
@@ -107,6 +107,7 @@ pub(super) async fn stored_by(
         enforced_by: Enforcement::TableKey,
         operators: Vec::new(),
         temporal: None,
+        include: included_attnums(table, &draft.include)?,
     });
     Ok(Some(keyed))
 }

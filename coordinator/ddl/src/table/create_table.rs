@@ -317,6 +317,12 @@ fn draft(
         let BoundStatement::Query { query, .. } = main else {
             return Err(Report::unsupported("CREATE TABLE AS of something that is no query"));
         };
+        if create.columns().count() > query.columns.len() {
+            return Err(Report::new(
+                SqlState::SYNTAX_ERROR,
+                "too many column names were specified",
+            ));
+        }
         for (at, column) in query.columns.iter().enumerate() {
             let shown = create
                 .columns()

@@ -89,6 +89,7 @@ fn spare_primary_index(context: &DdlContext, table: &mut Table) -> Option<Oid> {
     let is_named = !referencing_keys(context, table, "", names_it).is_empty();
     let key = table.uniques.iter_mut().find(|key| key.is_primary)?;
     key.enforced_by = Enforcement::TableKey;
+    key.include = context.state.index(index).map(|it| it.include.clone()).unwrap_or_default();
     if is_named {
         key.oid = index;
     }

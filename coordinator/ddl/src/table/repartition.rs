@@ -437,10 +437,11 @@ pub(super) async fn global_indexes(
         .iter_mut()
         .find(|key| key.enforced_by == Enforcement::TableKey && sorted(&key.columns) != key_columns)
     {
-        let (index, map) = builder.index(
-            old,
-            draft(&key.name, key.columns.iter().copied().map(IndexColumn::plain).collect()),
-        )?;
+        let columns = key.columns.iter().copied().map(IndexColumn::plain).collect();
+        // The constraint keeps its list, for the day when the table's key enforces it again.
+        let include = key.include.clone();
+        let (index, map) =
+            builder.index(old, IndexDraft { include, ..draft(&key.name, columns) })?;
         // Foreign keys name it by the oid that its index has had in pg_class.
         key.enforced_by = Enforcement::Index(key.oid);
         changes.push(Change::CreateIndex(Index { oid: key.oid, ..index }));

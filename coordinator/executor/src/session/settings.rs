@@ -59,7 +59,7 @@ impl SessionState {
     /// The settings that expressions read, for a statement that begins now.
     pub fn expression_settings(&self) -> SessionSettings {
         let view = self.view();
-        let defined = (view.state().user_types(), view.routines());
+        let defined = (view.types(self.settings.version()), view.routines());
         let (transaction_micros, now) = self.moments();
         let mut settings =
             self.settings.for_expressions(self.connected.pid, transaction_micros, now, defined);

@@ -76,7 +76,7 @@ impl Entry {
                 == (&other.search_path, &other.barred_schemas, &other.new_labels)
             && own.temporary_schema == other.temporary_schema
             && (own.temporary_schema.is_none() || own.backend_pid == other.backend_pid)
-            && Arc::ptr_eq(&own.types, &other.types)
+            && own.types == other.types
             && Arc::ptr_eq(&own.routines, &other.routines)
     }
 }

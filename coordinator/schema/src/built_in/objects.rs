@@ -363,7 +363,7 @@ pub fn keys_of(table: &Table) -> impl Iterator<Item = ListedIndex<'_>> {
             schema: table.schema,
             table,
             columns: unique.columns.iter().map(|attnum| IndexColumn::plain(*attnum)).collect(),
-            include: &[],
+            include: &unique.include,
             unique: true,
             ready: true,
             constraint: Some(unique),

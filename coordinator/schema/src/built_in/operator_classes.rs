@@ -37,6 +37,15 @@ impl Accepted {
         }
     }
 
+    fn named(ty: &str) -> Self {
+        match SCALARS.iter().find(|row| row.3 == ty) {
+            Some(row) => Self::Type(row.0),
+            None if ty == "anyenum" => Self::Enums,
+            None if ty == "anyrange" => Self::Ranges,
+            None => Self::Paths,
+        }
+    }
+
     fn takes(self, ty: SqlType) -> bool {
         match self {
             Self::Arrays => ty.is_array,
@@ -214,23 +223,31 @@ pub static CLASSES: LazyLock<Vec<OperatorClass>> = LazyLock::new(|| {
         let [extension, method, name, ty, is_default] = words[..] else {
             unreachable!("{WELL_FORMED}")
         };
-        let accepted = match SCALARS.iter().find(|row| row.3 == ty) {
-            Some(row) => Accepted::Type(row.0),
-            None if ty == "anyenum" => Accepted::Enums,
-            None => Accepted::Paths,
-        };
         OperatorClass {
             is_default: is_default == "t",
             extension: Extension::named(extension),
-            ..class(oid, method, name, oid, accepted)
+            ..class(oid, method, name, oid, Accepted::named(ty))
         }
     };
     BUILT_IN
         .iter()
         .copied()
+        .chain(brin_classes().map(|(class, _)| class))
         .chain(lines(include_str!("extension_classes.txt")).zip(FIRST..).map(of_extension))
         .collect()
 });
+
+/// The classes of BRIN, each with the name of its family.
+pub fn brin_classes() -> impl Iterator<Item = (OperatorClass, &'static str)> {
+    lines(include_str!("brin_classes.txt")).map(|words| {
+        let [oid, name, family, family_name, ty, is_default] = words[..] else {
+            unreachable!("{WELL_FORMED}")
+        };
+        let [oid, family] = [oid, family].map(|number| number.parse::<u32>().expect(WELL_FORMED));
+        let class = class(oid, "brin", name, family, Accepted::named(ty));
+        (OperatorClass { is_default: is_default == "t", ..class }, family_name)
+    })
+}
 
 /// The class that an index over a type has when none is named.
 pub fn default_of(method: &str, ty: SqlType) -> Option<&'static OperatorClass> {

@@ -17,6 +17,7 @@ use types::format_settings::TimeZone;
 use crate::definition::{Args, Call, Definition, columns, row};
 use crate::error::{internal, raise, raise_row};
 use crate::kernels::unary;
+use crate::set_returning::clock_zone;
 
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
@@ -63,14 +64,7 @@ fn shifted(
     args: &Args<'_>,
     shift: fn(i64, Interval, TimeZone) -> Result<i64, ValueError>,
 ) -> Result<Datum, ValueError> {
-    let zone = match args.len() {
-        3 => match datetime::zone_name(args.text(2)?)? {
-            ZoneName::Zone(zone) => zone,
-            ZoneName::Abbreviation(zone, _) => TimeZone::Named(zone),
-        },
-        _ => args.settings().format.time_zone,
-    };
-    shift(args.timestamp(0)?, args.interval(1)?, zone).map(Datum::Timestamp)
+    shift(args.timestamp(0)?, args.interval(1)?, clock_zone(args, 2)?).map(Datum::Timestamp)
 }
 
 fn zone_of(zone: &Datum) -> Result<Option<ZoneName>, ValueError> {

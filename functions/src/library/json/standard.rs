@@ -5,10 +5,12 @@ use common::datum::Datum;
 use common::error::SqlError;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use types::datetime::moment::Moment;
 use types::error::ValueError;
+use types::format_settings::FormatSettings;
 use types::json;
 use types::jsonpath::{self, Options, Path};
-use types::value::{from_json, text_input};
+use types::value::{from_json, text_input, text_output};
 
 use super::constructors::{document, finish, key};
 use super::paths::path;
@@ -34,9 +36,12 @@ pub(crate) fn definitions() -> Vec<Definition> {
     // The document, the path, its variables, the words of `Request`, the name of a column or `''`,
     // the result's modifier, and the results ON EMPTY and ON ERROR.
     let arguments = "jsonb,jsonpath,jsonb,text,text,int4,anyelement,anyelement";
-    out.push(row(&format!("json query({arguments}) anyelement"), query).nullable());
+    out.push(row(&format!("json query({arguments}) anyelement"), |a| query(a, false)).nullable());
+    // A path that may compute dates or times depends on the time zone and on DateStyle.
+    let by_settings = format!("json query by settings({arguments}) anyelement");
+    out.push(row(&by_settings, |a| query(a, true)).nullable().stable());
     // The document, the paths in preorder, the variables, each path's parent, and ERROR ON ERROR.
-    out.push(row("set_of_json table(jsonb,text[],jsonb,int4[],bool) jsonb[]", table));
+    out.push(row("set_of_json table(jsonb,text[],jsonb,int4[],bool) jsonb[]", table).stable());
     out
 }
 
@@ -100,8 +105,8 @@ fn array(args: &Args<'_>) -> Result<Datum, ValueError> {
     )
 }
 
-/// The words that say what is asked: `exists`, `value` or `query`; `wrap`, `wrap_many`, `unquote`;
-/// `fail_on_empty`, `fail_on_error`.
+/// The words that say what is asked: `exists`, `value` or `query`; `wrap`, `wrap_many`, `unquote`,
+/// `spell_null`; `fail_on_empty`, `fail_on_error`.
 struct Request<'a>(&'a str);
 
 impl Request<'_> {
@@ -115,17 +120,26 @@ fn is_of_data(error: &ValueError) -> bool {
     error.sqlstate().as_str().starts_with("22")
 }
 
-fn options<'a>(args: &Args<'a>) -> Result<Options<'a>, ValueError> {
-    Ok(Options { variables: Some(args.text(2)?), silent: false, time_zone: None })
+fn options<'a>(args: &Args<'a>, by_settings: bool) -> Result<Options<'a>, ValueError> {
+    let time_zone = by_settings.then_some(args.settings().format.time_zone);
+    Ok(Options { variables: Some(args.text(2)?), silent: false, time_zone })
 }
 
 /// JSON_EXISTS, JSON_VALUE and JSON_QUERY.
-fn query(args: &Args<'_>) -> Result<Datum, ValueError> {
+fn query(args: &Args<'_>, by_settings: bool) -> Result<Datum, ValueError> {
     if args.is_null(0) || args.is_null(1) {
         return Ok(Datum::Null);
     }
     let request = Request(args.text(3)?);
-    let items = jsonpath::query(path(args)?.as_ref(), args.text(0)?, options(args)?);
+    let options = options(args, by_settings)?;
+    let items = jsonpath::query_with_moments(path(args)?.as_ref(), args.text(0)?, options);
+    // JSON_VALUE gives a date or a time in the form of SQL, unless it returns JSON.
+    let as_sql = by_settings && request.has("value") && !is_document(args.call.result);
+    let shown = |(text, moment): (String, Option<Moment>)| match moment.filter(|_| as_sql) {
+        Some(moment) => json::quote(&sql_text(moment, &args.settings().format)),
+        None => text,
+    };
+    let items = items.map(|items| items.into_iter().map(shown).collect::<Vec<_>>());
     let found = match items.and_then(|items| result(args, &request, &items)) {
         Err(error) if is_of_data(&error) && !request.has("fail_on_error") => {
             return Ok(args.value(7).clone());
@@ -146,6 +160,21 @@ fn query(args: &Args<'_>) -> Result<Datum, ValueError> {
     }
 }
 
+fn is_document(ty: SqlType) -> bool {
+    matches!(ty.scalar, Scalar::Json | Scalar::Jsonb) && !ty.is_array
+}
+
+fn sql_text(moment: Moment, format: &FormatSettings) -> String {
+    let (value, ty) = match moment {
+        Moment::Date(days) => (Datum::Date(days), Scalar::Date),
+        Moment::Time(time) => (Datum::Time(time), Scalar::Time),
+        Moment::Timetz(time) => (Datum::Bytea(time.to_bytes().to_vec().into()), Scalar::Timetz),
+        Moment::Timestamp(micros) => (Datum::Timestamp(micros), Scalar::Timestamp),
+        Moment::Timestamptz(micros, _) => (Datum::Timestamp(micros), Scalar::Timestamptz),
+    };
+    text_output::to_text(&value, ty.into(), format)
+}
+
 /// What the items of a path give; `None` for ON EMPTY.
 fn result(
     args: &Args<'_>,
@@ -155,7 +184,7 @@ fn result(
     let (ty, format) =
         (SqlType { typmod: args.int4(5)?, ..args.call.result }, &args.settings().format);
     let read = |text: &str| text_input::parse(text, ty, format);
-    let is_document = matches!(ty.scalar, Scalar::Json | Scalar::Jsonb) && !ty.is_array;
+    let is_document = is_document(ty);
     if request.has("exists") {
         let words = if ty.scalar == Scalar::Int4 { ["0", "1"] } else { ["false", "true"] };
         return read(words[usize::from(!items.is_empty())]).map(Some);
@@ -176,7 +205,8 @@ fn result(
         (is_value, "string") if is_value || request.has("unquote") => {
             read(&json::as_text(&item)?.unwrap_or_default())?
         }
-        (false, "null") if !is_document => Datum::Null,
+        // Only the stored code of an older index lacks this word.
+        (false, "null") if !is_document && !request.has("spell_null") => Datum::Null,
         (false, "object" | "array") if ty.is_array || ty.scalar.is_row() => {
             let record = from_json::record_of(&format!("{{\"v\": {item}}}"), &[("v", ty)], format)?;
             record.into_iter().flatten().next().unwrap_or(Datum::Null)
@@ -219,7 +249,7 @@ fn add_rows(
     current: &mut [String],
     rows: &mut Vec<Datum>,
 ) -> Result<(), ValueError> {
-    let items = match jsonpath::query(&paths[at], document, options(args)?) {
+    let items = match jsonpath::query(&paths[at], document, options(args, true)?) {
         Err(error) if is_of_data(&error) && !args.bool(4)? => Vec::new(),
         items => items?,
     };

@@ -56,6 +56,7 @@ pub(crate) fn definitions() -> Vec<Definition> {
         // No node replays another's log as a standby does.
         row("pg_is_in_recovery() bool", |_| Ok(Datum::Bool(false))).stable(),
         row("pg_is_wal_replay_paused() bool", not_in_recovery).stable(),
+        row("pg_get_wal_replay_pause_state() text", not_in_recovery).stable(),
         row("pg_my_temp_schema() oid", my_temporary_schema).stable(),
         row("pg_is_other_temp_schema(oid) bool", is_other_temporary_schema).stable(),
         // The log goes to no file, and no transaction waits for a safe snapshot.

@@ -7,6 +7,7 @@ use types::text_search::document::{Document, Lexeme, WEIGHTS, weight_of};
 use types::text_search::matching::matches;
 use types::text_search::query::{Connective, Query};
 use types::text_search::rank::{DEFAULT_WEIGHTS, cover_density, rank};
+use types::text_search::rewrite::rewrite;
 
 use crate::definition::{Args, Definition, RowFn, aliased, fail, row, text};
 use crate::library::text::strings::list;
@@ -18,6 +19,9 @@ pub(super) fn definitions() -> Vec<Definition> {
     let mut out = vec![
         row("tsquery_phrase(tsquery,tsquery,int4) tsquery", |a| {
             joined(a, Connective::at_distance(a.int4(2)?.into())?)
+        }),
+        row("ts_rewrite(tsquery,tsquery,tsquery) tsquery", |a| {
+            of_query(&rewrite(&query(a, 0)?, &query(a, 1)?, &query(a, 2)?)?)
         }),
         row("numnode(tsquery) int4", |a| Ok(count(query(a, 0)?.items.len()))),
         row("querytree(tsquery) text", |a| {

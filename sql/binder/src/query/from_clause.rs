@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use common::sqlstate::SqlState;
 use common::types::Scalar;
+use common::user_types::extensions::Extension;
 use syntax::ast::{self, Ident, OperatorName, RelationName};
 use tree::keywords::JoinKind;
 use tree::{
@@ -15,6 +16,8 @@ use tree::{
 use crate::context::{Binder, row_item};
 use crate::error::{BindError, Result, cannot_sample};
 use crate::scope::{Entry, Environment, Scope, Visible, aliased};
+
+const SYSTEM_ROWS: Extension = Extension::TsmSystemRows;
 
 /// What the sources of a FROM clause can name.
 #[derive(Clone, Copy)]
@@ -208,9 +211,16 @@ impl Binder<'_> {
         ast::Sample { method, arguments, seed }: &ast::Sample,
         env: &Environment<'_>,
     ) -> Result<Sample> {
+        let is_counted = match method.parts().as_slice() {
+            [name] if name == "system_rows" => self.settings.types.schema_of(SYSTEM_ROWS).is_some(),
+            [schema, name] => {
+                name == "system_rows" && self.settings.is_schema_of(schema, SYSTEM_ROWS)
+            }
+            _ => false,
+        };
         let method = method.dotted();
         let method = method.strip_prefix("pg_catalog.").unwrap_or(&method);
-        if !matches!(method, "bernoulli" | "system") {
+        if !is_counted && !matches!(method, "bernoulli" | "system") {
             let message = format!("tablesample method {method} does not exist");
             return Err(BindError::new(SqlState::UNDEFINED_OBJECT, message));
         }
@@ -219,10 +229,20 @@ impl Binder<'_> {
                 format!("tablesample method {method} requires 1 argument, not {}", arguments.len());
             return Err(BindError::new(SqlState::INVALID_TABLESAMPLE_ARGUMENT, message));
         };
-        let percent = self.clause_argument(percent, env, Scalar::Float4, "TABLESAMPLE")?;
+        if is_counted && seed.is_some() {
+            let message = format!("tablesample method {method} does not support REPEATABLE");
+            return Err(BindError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let ty = if is_counted { Scalar::Int8 } else { Scalar::Float4 };
+        let percent = self.clause_argument(percent, env, ty, "TABLESAMPLE")?;
         let seed =
             seed.as_ref().map(|it| self.clause_argument(it, env, Scalar::Float8, "REPEATABLE"));
-        Ok(Sample { is_by_blocks: method == "system", percent, seed: seed.transpose()? })
+        Ok(Sample {
+            is_by_blocks: method == "system",
+            percent,
+            seed: seed.transpose()?,
+            is_counted,
+        })
     }
 }
 

@@ -93,7 +93,7 @@ impl Compiler<'_> {
         let first = first.map(|row| FirstRow { values: row, is_only: values.len() == 1 });
         let types: Vec<SqlType> = info.columns.iter().map(|column| column.ty).collect();
         let plan = if lists.is_empty() {
-            self.rows_plan(rows, &types)
+            self.rows_as_written(rows, &types, positions)
         } else {
             self.rows_of_lists(lists, rows.remove(0), &types)
         };
@@ -216,6 +216,34 @@ impl Compiler<'_> {
             rows.push(row.collect::<Result<_>>()?);
         }
         Ok(rows)
+    }
+
+    /// The plan of complete rows. In a list of several rows, volatile functions are called in the
+    /// order in which they are written, and before those of the defaults.
+    fn rows_as_written(
+        &self,
+        mut rows: Vec<Vec<Expr>>,
+        types: &[SqlType],
+        positions: &[InsertTarget],
+    ) -> Result<Plan> {
+        let is_given_volatile =
+            |row: &Vec<Expr>| positions.iter().any(|it| row[it.at].is_volatile());
+        if rows.len() < 2 || !rows.iter().any(is_given_volatile) {
+            return self.rows_plan(rows, types);
+        }
+        let mut order: Vec<usize> = (0..types.len()).collect();
+        order.sort_by_cached_key(|at| {
+            positions.iter().position(|it| it.at == *at).unwrap_or(usize::MAX)
+        });
+        for row in &mut rows {
+            *row = order.iter().map(|at| std::mem::take(&mut row[*at])).collect();
+        }
+        let types: Vec<SqlType> = order.iter().map(|at| types[*at]).collect();
+        let mut plan = self.rows_plan(rows, &types)?;
+        let mut columns: Vec<_> = order.into_iter().zip(plan.columns).collect();
+        columns.sort_by_key(|(at, _)| *at);
+        plan.columns = columns.into_iter().map(|(_, column)| column).collect();
+        Ok(plan)
     }
 
     /// A row of VALUES that is inserted; `None` stands for DEFAULT.

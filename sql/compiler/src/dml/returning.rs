@@ -6,7 +6,7 @@ use std::sync::Arc;
 use binder::schema::{RelationInfo, TABLE_OID};
 use common::types::{Scalar, SqlType};
 use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Case, Expr};
 use functions::context::CastContext;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
@@ -22,6 +22,9 @@ use crate::context::scope::{Scope, ScopeColumn, ScopeTable, row_scope};
 use crate::context::system_columns::{self, XMAX, XMIN};
 use crate::error::Result;
 use crate::expr::rows::PRESENT;
+
+/// The system column with the table that a row was in before an update moved it.
+const OLD_TABLE: &str = "\u{1}old table";
 
 /// The rows that RETURNING shows of a change whose target is joined with other tables.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,16 +111,17 @@ impl Compiler<'_> {
         // Which table of several a row is of comes with what the others give.
         let has_descendants = target.row.as_ref().is_some_and(|row| row.has_descendants);
         let of_row = target.system.first().filter(|_| has_descendants);
-        others.extend(
-            of_row.map(|column| ScopeTable {
-                columns: vec![column.clone()],
-                ..ScopeTable::default()
-            }),
-        );
+        others.extend(of_row.map(|column| {
+            // The executor replaces the last value when the row moves.
+            let before = ScopeColumn { name: OLD_TABLE.to_owned(), ..column.clone() };
+            let before = items.versions[0].is_some().then_some(before);
+            let columns = before.into_iter().chain([column.clone()]).collect();
+            ScopeTable { columns, ..ScopeTable::default() }
+        }));
         let from = from_scope(&others);
         let (named, table) = from.split_at(from.len() - usize::from(of_row.is_some()));
         if let ([table], false) = (table, shown.tables[0].system.is_empty()) {
-            shown.tables[0].system.splice(..1, table.columns.clone());
+            shown.tables[0].system.splice(..1, table.columns.iter().rev().cloned());
         }
         if matches!(rows, Returns::Updated | Returns::Merged { deletes: false }) {
             self.stamp_rows(&mut shown, items);
@@ -240,7 +244,13 @@ fn versions(list: &tree::Returning, target: &ScopeTable) -> Vec<ScopeTable> {
             column.value.expr =
                 Expr::Column(Column::new(Some(TableReference::bare(row)), position.to_string()));
         }
-        let system = vec![system_columns::named(PRESENT, is_present(at))];
+        let mut system = vec![system_columns::named(PRESENT, is_present(at))];
+        let before = target.system_column(OLD_TABLE).filter(|_| at == 0);
+        if let Some(own) = before.or_else(|| target.system_column(TABLE_OID)) {
+            let branch = (Box::new(is_present(at).expr), Box::new(own.value.expr.clone()));
+            let value = Expr::Case(Case::new(None, vec![branch], None));
+            system.push(system_columns::named(TABLE_OID, TypedExpr::new(value, own.value.ty)));
+        }
         Some(ScopeTable { system, optional: true, ..table.called(item) })
     };
     ["old", "new"].into_iter().zip(&list.versions).enumerate().filter_map(version).collect()

@@ -1,5 +1,7 @@
 //! The functions of SQL/JSON, as calls of those in `functions::library::json::standard`.
 
+use std::sync::Arc;
+
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -13,6 +15,7 @@ use tree::{Aggregate, JsonBehavior, JsonClauses, JsonResult};
 use crate::context::environment::Environment;
 use crate::context::{Compiler, text_literal};
 use crate::error::{CompileError, Result};
+use crate::expr::domain::domain_conditions;
 
 fn constant(value: Datum, ty: Scalar) -> TypedExpr {
     resolve::literal(&value, ty.into())
@@ -28,6 +31,16 @@ fn is_string(ty: SqlType) -> bool {
 
 fn is_document(ty: SqlType) -> bool {
     !ty.is_array && matches!(ty.scalar, Scalar::Json | Scalar::Jsonb)
+}
+
+/// Whether a path may call a method that gives a date or a time.
+fn may_have_moments(path: &TypedExpr) -> bool {
+    const METHODS: [&str; 6] =
+        [".date(", ".datetime(", ".time(", ".time_tz(", ".timestamp(", ".timestamp_tz("];
+    match resolve::constant(&path.expr, path.ty) {
+        Some(Datum::Text(text)) => METHODS.iter().any(|method| text.contains(method)),
+        known => known.is_none(),
+    }
 }
 
 impl Compiler<'_> {
@@ -186,6 +199,7 @@ impl Compiler<'_> {
             (result.wrapper == Some(JsonWrapper::Always), "wrap"),
             (result.wrapper == Some(JsonWrapper::Conditional), "wrap_many"),
             (result.omits_quotes == Some(true), "unquote"),
+            (function == JsonFunction::Query && !is_document(returned), "spell_null"),
             (result.on_empty == fails, "fail_on_empty"),
             (result.on_error == fails, "fail_on_error"),
         ];
@@ -194,10 +208,11 @@ impl Compiler<'_> {
         let (ty, not_found) = (returned.without_alias(), JsonBehavior::Fixed("false"));
         let on_error =
             result.on_error.as_ref().or((function == JsonFunction::Exists).then_some(&not_found));
-
+        let path = self.cast_to(path, Scalar::Jsonpath.into())?;
+        let name = if may_have_moments(&path) { "json query by settings" } else { "json query" };
         let args = vec![
             self.cast_to(self.document(document)?, Scalar::Jsonb.into())?,
-            self.cast_to(path, Scalar::Jsonpath.into())?,
+            path,
             variables,
             constant(Datum::Text(words.join(" ")), Scalar::Text),
             text_literal(column),
@@ -205,7 +220,14 @@ impl Compiler<'_> {
             self.behavior(result.on_empty.as_ref(), ty, env)?,
             self.behavior(on_error, ty, env)?,
         ];
-        let value = self.cast_to(self.call("json query", args)?, returned)?;
+        let mut value = self.cast_to(self.call(name, args)?, returned)?;
+        if result.on_error != fails
+            && let Some(conditions) =
+                domain_conditions(returned, returned.alias_oid(), &self.settings)?
+        {
+            let otherwise = self.cast_to(self.behavior(on_error, ty, env)?, returned)?;
+            value = functions::domains::in_domain_or(value, otherwise, Arc::new(conditions));
+        }
         self.in_domain(value, returned)
     }
 

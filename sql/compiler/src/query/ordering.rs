@@ -28,7 +28,7 @@ impl Compiler<'_> {
         let visible = parts.outputs.len();
 
         let mut outputs = parts.outputs;
-        let mut order = Vec::with_capacity(parts.order.len());
+        let mut order: Vec<OutputOrder> = Vec::with_capacity(parts.order.len());
         for (item, descending, nulls_first) in parts.order {
             let at = match item {
                 OrderItem::Output(at) => at,
@@ -39,8 +39,15 @@ impl Compiler<'_> {
             };
             order.push((at, descending, nulls_first));
         }
-        let on: Vec<usize> =
-            parts.distinct_on.into_iter().map(|value| index_among(value, &mut outputs)).collect();
+        let mut on = Vec::with_capacity(parts.distinct_on.len());
+        for value in parts.distinct_on {
+            // The select list may have a value twice, and ORDER BY may name either.
+            let (sorted, known) = (order.iter().map(|(at, ..)| *at), on.len());
+            on.extend(sorted.filter(|at| outputs[*at].value.expr == value.expr));
+            if on.len() == known {
+                on.push(index_among(value, &mut outputs));
+            }
+        }
         refuse_conflicts(&outputs, order.iter().map(|(at, ..)| *at).chain(on.iter().copied()))?;
         // Volatile functions are called for the rows in their order, and not for those beyond a
         // limit.

@@ -1,5 +1,6 @@
 //! TABLESAMPLE: BERNOULLI is a filter that takes each row, or not, by itself. SYSTEM is a scan of
 //! some blocks if its arguments are known before any row is read, and otherwise the same filter.
+//! SYSTEM_ROWS takes the first rows of a random order.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use binder::schema::ROW_KEY;
 use common::datum::Datum;
 use common::types::Scalar;
 use datafusion::logical_expr::Expr;
-use functions::resolve;
+use functions::resolve::{self, SortKey};
 use functions::typed_expr::TypedExpr;
 use logical::RowSource;
 use logical::relation::Relation;
@@ -15,6 +16,7 @@ use tree::Sample;
 
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
+use crate::context::plan::Plan;
 use crate::context::providers::source_of;
 use crate::context::scope::{Scope, Source};
 use crate::context::{Compiler, needs_plan};
@@ -36,11 +38,14 @@ impl Compiler<'_> {
             .map(|(name, _)| name.clone())
             .find(|it| it.name == ROW_KEY)
             .ok_or_else(binder::error::cannot_sample)?;
-        let Sample { is_by_blocks, percent, seed } = sample;
+        let Sample { is_by_blocks, percent, seed, is_counted } = sample;
         let cx = self.cx();
         let scope = Scope::default();
         let env = Environment::new(&scope, outer, ctes, "functions in FROM");
-
+        if *is_counted {
+            let size = self.once(resolve::sample_size(self.expression(percent, &env)?))?;
+            return Ok(Source { plan: self.random_rows(source.plan, size.expr)?, ..source });
+        }
         let percent = self.once(resolve::sample_percentage(self.expression(percent, &env)?))?;
         let seed = seed
             .as_ref()
@@ -70,6 +75,24 @@ impl Compiler<'_> {
         let scaled = resolve::binary_operator(&cx, "*", random, hundred)?;
         let taken = resolve::binary_operator(&cx, "<", scaled, percent)?;
         Ok(Source { plan: self.filter(source.plan, taken.expr)?, scope: source.scope })
+    }
+
+    /// So many rows of a plan, chosen at random.
+    fn random_rows(&self, plan: Plan, size: Expr) -> Result<Plan> {
+        let width = plan.columns.len();
+        let random = resolve::call(&self.cx(), "random", Vec::new(), false)?;
+        let (plan, random) = self.extend(plan, random)?;
+        let mut plan = if size.contains_outer() || needs_plan(&size) {
+            let key = SortKey { expr: random, descending: false, nulls_first: false };
+            let (plan, number) = self.with_number(plan, self.row_number(Vec::new(), vec![key])?)?;
+            self.filter(plan, number.expr.lt_eq(size))?
+        } else {
+            let plan = self.sorted(plan, vec![random.expr.sort(true, false)])?;
+            let input = Box::new(plan.relation);
+            Plan { relation: Relation::Limit { input, skip: None, fetch: Some(size) }, ..plan }
+        };
+        plan.columns.truncate(width);
+        Ok(plan)
     }
 
     /// What reads some blocks of a relation, if anything does.

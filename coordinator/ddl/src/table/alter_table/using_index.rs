@@ -62,8 +62,14 @@ pub(in crate::table) async fn add(
         if !is_relied_on(&context, &found, index.oid) {
             // The table is kept by its key from now on, which makes the index needless.
             redefine(session, table, |_, _| Ok(vec![Change::DropIndex(index.oid)])).await?;
-            let key =
-                UniqueDraft { name: Some(name), is_primary, columns, ..UniqueDraft::default() };
+            let include = index.include.iter().map(|attnum| column_name(*attnum)).collect();
+            let key = UniqueDraft {
+                name: Some(name),
+                is_primary,
+                columns,
+                include,
+                ..UniqueDraft::default()
+            };
             return Box::pin(add_unique(session, table, key)).await;
         }
     }
@@ -83,6 +89,7 @@ pub(in crate::table) async fn add(
             enforced_by,
             operators: Vec::new(),
             temporal: None,
+            include: Vec::new(),
         });
         Ok(vec![Change::AlterIndex(Index { name: name.clone(), ..Index::clone(&index) })])
     })

@@ -38,7 +38,7 @@ pub(crate) fn is_known(kind: &str, wanted: u32) -> Option<bool> {
     let known = match kind {
         "pg_collation_is_visible" => built_in().iter().any(|c| c.definition().oid == Oid(wanted)),
         "pg_opclass_is_visible" => CLASSES.iter().any(|class| class.oid.0 == wanted),
-        "pg_opfamily_is_visible" => FAMILIES.iter().any(|f| f.0 == wanted),
+        "pg_opfamily_is_visible" => families().iter().any(|f| f.0 == wanted),
         "pg_operator_is_visible" => functions::is_operator(wanted),
         "type" => list::by_oid(Oid(wanted)).is_some(),
         "function" => functions::name(Oid(wanted)).is_some(),
@@ -528,6 +528,12 @@ const FAMILIES: &[(u32, &str)] = &[
     (6194, "record_ops"),
 ];
 
+/// Those, and the families of BRIN.
+fn families() -> std::collections::BTreeSet<(u32, &'static str)> {
+    let of_brin = operator_classes::brin_classes().map(|(class, name)| (class.family.0, name));
+    FAMILIES.iter().copied().chain(of_brin).collect()
+}
+
 pub(crate) fn pg_opfamily(reading: &Reading<'_>) -> Vec<Row> {
     let row = |(family, name): &(u32, &str)| {
         let method = CLASSES
@@ -552,7 +558,7 @@ pub(crate) fn pg_opfamily(reading: &Reading<'_>) -> Vec<Row> {
             oid(OWNER_OID),
         ])
     };
-    FAMILIES.iter().map(row).chain(CLASSES.iter().filter_map(of_extension)).collect()
+    families().iter().map(row).chain(CLASSES.iter().filter_map(of_extension)).collect()
 }
 
 pub(crate) fn pg_language(reading: &Reading<'_>) -> Vec<Row> {
