@@ -21,10 +21,12 @@ use common::ids::{CatalogVersion, Oid};
 use common::row;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::Expr;
+use datafusion::config::ConfigOptions;
+use datafusion::logical_expr::{Expr, Volatility};
 use functions::context::SessionSettings;
-use functions::domains::Guard;
-use functions::routines::has_call;
+use functions::domains::{Conditions, Guard, in_domain};
+use functions::effects::has_part;
+use functions::routines::{as_call, has_call};
 use partition::bounds::Bounds;
 use query::row_expression::RowExpression;
 use rpc::worker_api::LockMode;
@@ -109,6 +111,7 @@ pub struct TargetTable {
     pub checks: Vec<CompiledCheck>,
     /// What domains want of visible columns.
     domains: Vec<(usize, Guard)>,
+    session_checks: SessionChecks,
     /// (position in the visible row, expression that computes its value)
     generated: Vec<(usize, RowExpression)>,
     pub sync_indexes: Vec<SyncIndex>,
@@ -198,6 +201,7 @@ impl TargetTable {
             row_types: table.row_types().into(),
             missing: table.missing_values().into(),
             key_positions: table.partitioning.key_columns.iter().map(|a| position(*a)).collect(),
+            session_checks: SessionChecks::of(table, &checks, settings)?,
             checks,
             membership: Membership::new(state, table),
             is_watched: watchers(state, table).next().is_some(),
@@ -276,6 +280,7 @@ impl TargetTable {
         let is_assigned = |at: usize| assigned.iter().any(|visible| self.visible[*visible] == at);
         is_plain
             && self.generated.is_empty()
+            && !self.reads_session()
             && self.table.partition_bound.is_none()
             && self.assigned_keys(assigned.iter().copied()).next().is_none()
             && !self.domains.iter().any(|(at, _)| assigned.contains(at))
@@ -390,20 +395,33 @@ impl TargetTable {
 
     /// What the domain of a visible column demands of a value.
     ///
-    /// Those with user-defined functions are left to [`Self::check`].
+    /// Those with user-defined functions, and those that read the session, are left to
+    /// [`Self::check`].
     pub fn check_domain(&self, column: usize, value: &Datum) -> Result<(), Report> {
         self.domains
             .iter()
             .filter(|(at, guard)| *at == column && !(self.calls_routines && guard.calls_routines()))
+            .filter(|(at, _)| self.session_checks.domain(*at).is_none())
             .try_for_each(|(_, guard)| check_domain(guard, value))
     }
 
+    /// Whether a constraint reads the clock, the current role or a setting, so that [`Self::check`]
+    /// needs the options of its statement.
+    pub fn reads_session(&self) -> bool {
+        !self.session_checks.is_empty()
+    }
+
     /// What domains demand, NOT NULL and CHECK, over a visible row.
-    pub fn check(&self, visible: &[Datum], format: &FormatSettings) -> Result<(), Report> {
+    pub fn check(
+        &self,
+        visible: &[Datum],
+        format: &FormatSettings,
+        options: StatementOptions<'_>,
+    ) -> Result<(), Report> {
         for (at, guard) in &self.domains {
-            check_domain(guard, &visible[*at])?;
+            self.session_checks.check_domain((*at, guard), &visible[*at], options)?;
         }
-        self.check_constraints(visible, format)
+        self.check_constraints(visible, format, options)
     }
 
     /// The same for the new form of a stored row. A value that stays is not checked again, because
@@ -413,16 +431,22 @@ impl TargetTable {
         old: &[Datum],
         visible: &[Datum],
         format: &FormatSettings,
+        options: StatementOptions<'_>,
     ) -> Result<(), Report> {
         for (at, guard) in &self.domains {
             if visible[*at] != old[self.visible[*at]] {
-                check_domain(guard, &visible[*at])?;
+                self.session_checks.check_domain((*at, guard), &visible[*at], options)?;
             }
         }
-        self.check_constraints(visible, format)
+        self.check_constraints(visible, format, options)
     }
 
-    fn check_constraints(&self, visible: &[Datum], format: &FormatSettings) -> Result<(), Report> {
+    fn check_constraints(
+        &self,
+        visible: &[Datum],
+        format: &FormatSettings,
+        options: StatementOptions<'_>,
+    ) -> Result<(), Report> {
         for (column, value) in self.table.visible_columns().zip(visible) {
             if value.is_null()
                 && (column.not_null || not_null::unvalidated(&self.table, column).is_some())
@@ -441,7 +465,7 @@ impl TargetTable {
             }
         }
         for check in &self.checks {
-            if check.condition.evaluate(&[visible], &[])? == Datum::Bool(false) {
+            if self.session_checks.evaluate(check, visible, options)? == Datum::Bool(false) {
                 let report = Report::new(
                     SqlState::CHECK_VIOLATION,
                     format!(
@@ -532,6 +556,98 @@ fn checked_positions(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
         index.columns.iter().map(|column| column.attnum).chain(index.include.iter().copied())
     });
     attnums.map(position).collect()
+}
+
+/// The options of a statement; `None` will do for a table without such constraints.
+pub type StatementOptions<'a> = Option<&'a Arc<ConfigOptions>>;
+
+/// The constraints of a table that read the clock, the current role or a setting.
+///
+/// A [`TargetTable`] is compiled with the settings of whichever session writes first, and is then
+/// shared by all. So these constraints take the options of the statement that checks a row.
+struct SessionChecks {
+    /// The names of the CHECK constraints.
+    checks: Vec<String>,
+    /// What domains want of visible columns.
+    domains: Vec<(usize, Arc<Conditions>)>,
+    /// Of the visible columns.
+    types: Vec<SqlType>,
+}
+
+impl SessionChecks {
+    fn of(
+        table: &Table,
+        checks: &[CompiledCheck],
+        settings: &SessionSettings,
+    ) -> Result<Self, Report> {
+        let mut domains = Vec::new();
+        for (at, column) in table.visible_columns().enumerate() {
+            let conditions = compiler::domain_conditions(column.ty, column.domain, settings);
+            let Some(conditions) = conditions.map_err(|error| error.report())? else { continue };
+            let conditions = Arc::new(conditions);
+            let null = functions::resolve::literal(&Datum::Null, column.ty);
+            if reads_session(&in_domain(null, Arc::clone(&conditions)).expr) {
+                domains.push((at, conditions));
+            }
+        }
+        let checks = checks.iter().filter(|check| reads_session(&check.bound));
+        Ok(Self {
+            checks: checks.map(|check| check.name.clone()).collect(),
+            domains,
+            types: table.visible_columns().map(|column| column.ty).collect(),
+        })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.checks.is_empty() && self.domains.is_empty()
+    }
+
+    /// The conditions of a visible column's domain, if it is among these.
+    fn domain(&self, column: usize) -> Option<&Arc<Conditions>> {
+        self.domains.iter().find(|(at, _)| *at == column).map(|(_, conditions)| conditions)
+    }
+
+    /// Checks a value against the domain of a visible column, whose shared guard is given.
+    fn check_domain(
+        &self,
+        (column, shared): (usize, &Guard),
+        value: &Datum,
+        options: StatementOptions<'_>,
+    ) -> Result<(), Report> {
+        let Some(conditions) = self.domain(column) else { return check_domain(shared, value) };
+        check_domain(&Guard::new(Arc::clone(conditions), settings_in(options)?), value)
+    }
+
+    /// The value of any CHECK constraint of the table for a visible row.
+    fn evaluate(
+        &self,
+        check: &CompiledCheck,
+        visible: &[Datum],
+        options: StatementOptions<'_>,
+    ) -> Result<Datum, Report> {
+        if check.condition.takes_session() || !self.checks.contains(&check.name) {
+            return check.condition.evaluate_in(options, &[visible], &[]);
+        }
+        let (rows, ty) = ([("t", self.types.as_slice())], Scalar::Bool.into());
+        RowExpression::compile(&check.bound, &rows, &[], ty, settings_in(options)?)?
+            .evaluate(&[visible], &[])
+    }
+}
+
+/// The session itself runs user-defined functions, so they do not count.
+fn reads_session(condition: &Expr) -> bool {
+    has_part(condition, |part: &Expr| match part {
+        Expr::ScalarFunction(call) => {
+            call.func.signature().volatility != Volatility::Immutable && as_call(part).is_none()
+        }
+        _ => false,
+    })
+}
+
+fn settings_in(options: StatementOptions<'_>) -> Result<&SessionSettings, Report> {
+    options
+        .and_then(|options| options.extensions.get::<SessionSettings>())
+        .ok_or_else(|| Report::internal("a constraint lacks the settings of its statement"))
 }
 
 /// A column's position in the stored row.

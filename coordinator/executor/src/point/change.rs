@@ -317,7 +317,8 @@ impl PointChange {
             subqueries.assigned.iter().zip(values).for_each(|(at, value)| new[*at] = value);
         }
         target.generate(&mut new)?;
-        target.check_update(&old, &new, session.settings.format())?;
+        let format = session.settings.format();
+        target.check_update(&old, &new, format, session.check_options(target).as_ref())?;
         let returned = shown(&new)?;
         let stored = target.changed(&old, new);
         target.add_update(writes, key.clone(), &old, &stored, Precondition::None)?;

@@ -151,7 +151,8 @@ impl PointInsert {
             });
         }
         self.target.generate(&mut visible)?;
-        self.target.check(&visible, session.settings.format())?;
+        let format = session.settings.format();
+        self.target.check(&visible, format, session.check_options(&self.target).as_ref())?;
         let returned =
             self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?;
         let (key, stored) = RowIds::default().stored(session, &self.target, visible).await?;

@@ -9,6 +9,7 @@ use functions::context::SessionSettings;
 use schema::isolation::Modes;
 use schema::schema_view::SchemaView;
 use schema::settings::{Revision, Settings};
+use schema::target_table::TargetTable;
 use types::format_settings::FormatSettings;
 
 use super::SetByFunction;
@@ -96,6 +97,11 @@ impl SessionState {
             None => extensions.insert(self.expression_settings()),
         }
         Arc::clone(options)
+    }
+
+    /// The same for the constraints of a table, if they need them.
+    pub(crate) fn check_options(&self, target: &TargetTable) -> Option<Arc<ConfigOptions>> {
+        target.reads_session().then(|| self.clock_options(&self.view()))
     }
 
     /// Takes over what functions have set. What is local to a transaction has ended with a

@@ -63,7 +63,8 @@ impl<'a> RowChecks<'a> {
     ) -> Result<(), Report> {
         let target = &member.target;
         self.generate_and_admit(session, member, kind, visible).await?;
-        answering(session, target, |format| target.check(visible, format)).await
+        let options = session.check_options(target);
+        answering(session, target, |format| target.check(visible, format, options.as_ref())).await
     }
 
     /// The same for the new form of the stored row `old`.
@@ -76,7 +77,11 @@ impl<'a> RowChecks<'a> {
     ) -> Result<(), Report> {
         let target = &member.target;
         self.generate_and_admit(session, member, &RowCheckKind::Updated, visible).await?;
-        answering(session, target, |format| target.check_update(old, visible, format)).await
+        let options = session.check_options(target);
+        answering(session, target, |format| {
+            target.check_update(old, visible, format, options.as_ref())
+        })
+        .await
     }
 
     async fn generate_and_admit(
