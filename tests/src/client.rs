@@ -186,6 +186,11 @@ pub struct Client {
 impl Client {
     /// Connects, as user postgres, without a password.
     pub fn connect(address: &Address) -> Result<Self, ClientError> {
+        Self::connect_as(address, USER)
+    }
+
+    /// The same as another role.
+    pub fn connect_as(address: &Address, user: &str) -> Result<Self, ClientError> {
         let stream =
             TcpStream::connect_timeout(&([127, 0, 0, 1], address.port).into(), CONNECT_LIMIT)?;
         stream.set_nodelay(true)?;
@@ -202,7 +207,7 @@ impl Client {
         };
         let mut message = BytesMut::new();
         let parameters = [
-            ("user", USER),
+            ("user", user),
             ("database", &address.database),
             ("application_name", "tests"),
             ("client_encoding", "UTF8"),

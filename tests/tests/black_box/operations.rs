@@ -1,11 +1,12 @@
-//! Operator tasks: backups, restores and dumps, tenants, metrics and statistics, the console, and
-//! the demo.
+//! Operator tasks: backups, restores and dumps, tenants, the roles of jobs, metrics and statistics,
+//! the console, and the demo.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod backups;
 mod connections;
 mod console;
 mod dump;
+mod jobs;
 pub(crate) mod monitoring;
 mod object_store;
 mod streams;
