@@ -13,7 +13,7 @@
 
 mod catalog_checks;
 mod comparison;
-mod grammar;
+pub mod grammar;
 mod history;
 mod invariants;
 mod refusals;

@@ -24,7 +24,7 @@ use datafusion::logical_expr::Expr;
 use logical::LogicalQuery;
 
 use crate::built_in::{functions, lookup};
-use crate::schema_view::{has_option, query_info};
+use crate::schema_view::query_info;
 use crate::storage_parameters::{Parameter, SPLIT_AT};
 
 /// Relations of the system that only superusers read.
@@ -182,11 +182,9 @@ const fn privilege(kind: AccessKind) -> Privileges {
     }
 }
 
-/// The role whose privileges apply to what a view reads.
+/// The role whose privileges apply to what a view or a rule does.
 fn roles(state: &CatalogState, role: Oid, through: Option<Oid>) -> Oid {
-    let Some(view) = through else { return role };
-    let is_invoker = state.view(view).is_some_and(|view| has_option(&view, "security_invoker"));
-    if is_invoker { role } else { state.owner(view) }
+    through.map_or(role, |relation| state.owner(relation))
 }
 
 /// Whether a role may do one thing.

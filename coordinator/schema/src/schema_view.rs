@@ -410,6 +410,7 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
             check_option: check_option(view),
             instead: instead_of(view),
             is_barrier: has_option(view, "security_barrier"),
+            is_invoker: has_option(view, "security_invoker"),
             ..query_info(&view.query)
         })),
         tree: None,

@@ -109,6 +109,8 @@ pub struct ViewInfo {
     pub is_populated: bool,
     /// WITH (security_barrier): user-defined functions see no row that the view leaves out.
     pub is_barrier: bool,
+    /// WITH (security_invoker): its query has the current role's privileges, not its owner's.
+    pub is_invoker: bool,
     /// A materialized view that follows its tables: see [`crate::incremental`].
     pub is_incremental: bool,
 }
@@ -123,6 +125,7 @@ impl ViewInfo {
             instead: InsteadOf::default(),
             is_populated: true,
             is_barrier: false,
+            is_invoker: false,
             is_incremental: false,
         }
     }

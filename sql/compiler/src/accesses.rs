@@ -10,7 +10,8 @@ pub use binder::schema::AccessKind;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Access {
     pub relation: Oid,
-    /// The view in whose query it stands: the view's owner must be allowed to.
+    /// The view in whose query it stands, or the relation in whose rule: the owner of that must be
+    /// allowed to. `None` for the current role, also in a view with `security_invoker`.
     pub through: Option<Oid>,
     pub kind: AccessKind,
     /// The columns that are concerned, by attnum; none when it is about the rows as such.
@@ -39,6 +40,15 @@ impl Accesses {
             self.relations.len() - 1
         });
         &mut self.relations[at]
+    }
+
+    /// Adds the uses of a part of the statement.
+    pub fn add(&mut self, part: &Self) {
+        for access in &part.relations {
+            self.of(access.relation, access.through, access.kind).columns.extend(&access.columns);
+        }
+        part.routines.iter().for_each(|routine| self.call(*routine));
+        self.unpopulated = self.unpopulated.take().or_else(|| part.unpopulated.clone());
     }
 
     /// A call of a user-defined function.

@@ -273,7 +273,7 @@ pub struct BoundLocking {
 #[derive(PartialEq, Debug)]
 pub struct LockingOrigin {
     /// The views in whose definitions it stands.
-    pub(crate) views: Vec<Oid>,
+    pub(crate) views: Vec<Option<Oid>>,
     /// Where it begins in its text.
     pub(crate) offset: usize,
     pub(crate) query: Query,

@@ -89,8 +89,11 @@ pub(crate) struct Compiler<'a> {
     pub(crate) locking: RefCell<Vec<BoundLocking>>,
     /// The locking query that is compiled next shows the keys of its rows after its columns.
     pub(crate) with_row_keys: Cell<bool>,
-    /// The views, and the relations of rules, that are being compiled, the innermost last.
-    pub(crate) owners: RefCell<Vec<common::ids::Oid>>,
+    /// The views, and the relations of rules, that are being compiled, the innermost last. `None`
+    /// is a view that has the current role's privileges in place of its owner's.
+    pub(crate) owners: RefCell<Vec<Option<common::ids::Oid>>>,
+    /// What the rules of the change that was compiled last are to see.
+    pub(crate) rule_rows: RefCell<Option<scope::RuleRows>>,
     pub(crate) accesses: RefCell<Accesses>,
     /// The tables whose policies are being compiled.
     pub(crate) securing: RefCell<Vec<common::ids::Oid>>,
@@ -160,6 +163,7 @@ impl<'a> Compiler<'a> {
             missing_rows: Cell::default(),
 
             owners: RefCell::default(),
+            rule_rows: RefCell::default(),
             accesses: RefCell::default(),
             securing: RefCell::default(),
             locks_rows: Cell::default(),

@@ -20,7 +20,7 @@ use functions::typed_expr::TypedExpr;
 use logical::LogicalQuery;
 use syntax::ast;
 use syntax::statement::Statement;
-use tree::{ItemId, Query};
+use tree::{ItemId, Kind, Node, Query};
 
 use crate::accesses::AccessKind;
 use crate::bound::{BoundReturning, BoundRules, BoundStatement, OutputColumn, ROW_IDENTITY};
@@ -28,7 +28,7 @@ use crate::context::Compiler;
 use crate::context::environment::Environment;
 use crate::context::outer_references::substituted;
 use crate::context::plan::Plan;
-use crate::context::scope::{Scope, ScopeTable, Source, row_scope};
+use crate::context::scope::{RuleRows, Scope, ScopeTable, Source, row_scope};
 use crate::error::{CompileError, Result};
 
 /// How deep rules nest, and how many actions they add to a statement. Rules whose actions have
@@ -64,6 +64,7 @@ struct Rewriting {
     info: Arc<RelationInfo>,
     change: AccessKind,
     rows: Source,
+    without_target: Option<Plan>,
     bound: BoundRules,
 }
 
@@ -80,6 +81,14 @@ impl Compiler<'_> {
             Some(_) => Err(CompileError::unsupported(format!("a rule for {position}"))),
             None => Ok(()),
         }
+    }
+
+    /// Whether a rule takes the place of a change, so that its own plan never runs.
+    pub(crate) fn is_replaced(&self, relation: Oid, change: AccessKind) -> bool {
+        let rules = || self.view.rules(relation, change, self.settings.is_replica);
+        self.has_rules(relation, change)
+            && !self.settings.replaces_rows
+            && rules().iter().any(|rule| rule.is_instead && rule.condition.is_none())
     }
 
     /// A statement with its rules applied.
@@ -107,33 +116,47 @@ impl Compiler<'_> {
         }
         let returning = statement.returning().cloned();
         let Some(source) = plan_of(&mut statement) else { return Ok(statement) };
-        let first = if change == AccessKind::Insert { 0 } else { ROW_IDENTITY };
-        let rows = changed_rows(&info, change, self.reopened(source), first);
-        let width = rows.plan.columns.len();
-        let rows = self.with_generated(rows, &info)?;
-        let mut rest = rows.plan.clone();
+        let RuleRows { rows, without_target } =
+            self.rule_rows.take().ok_or_else(|| Report::internal("a rule has no rows"))?;
+        let rows = self.with_generated(changed_rows(&info, change, rows, 0), &info)?;
         let bound = BoundRules { change, steps: Vec::new(), counted: None, returned: None };
-        let mut all = Rewriting { info, change, rows, bound };
+        let mut all = Rewriting { info, change, rows, without_target, bound };
         for rule in &rules {
-            if let Some(condition) =
-                self.add_actions(&mut all, rule, returning.as_ref())?.filter(|_| rule.is_instead)
-            {
-                rest = self.filter(rest, condition.is_not_true())?;
-            }
+            self.add_actions(&mut all, rule, returning.as_ref())?;
         }
-        rest.columns.truncate(width);
-        *source = self.finished(rest);
         let Rewriting { info, mut bound, .. } = all;
+        *source = self.unclaimed(source, (&info, change), &rules)?;
         if returning.is_some() && bound.returned.is_none() && rules.iter().any(|it| it.is_instead) {
             return Err(no_returning(&info, change));
         }
-        if !rules.iter().any(|rule| rule.is_instead && rule.condition.is_none()) {
+        if !self.is_replaced(relation, change) {
             // The actions see new rows, and the rows that are about to change.
             let at = if change == AccessKind::Insert { 0 } else { bound.steps.len() };
             bound.steps.insert(at, statement);
             (bound.counted, bound.returned) = (Some(at), returning.map(|_| at));
         }
         Ok(BoundStatement::Rules(Box::new(bound)))
+    }
+
+    /// The rows of a change's own plan for which no rule with a condition acts instead.
+    fn unclaimed(
+        &self,
+        source: &LogicalQuery,
+        (info, change): (&Arc<RelationInfo>, AccessKind),
+        rules: &[RuleInfo],
+    ) -> Result<LogicalQuery> {
+        let first = if change == AccessKind::Insert { 0 } else { ROW_IDENTITY };
+        let rows = changed_rows(info, change, self.reopened(source), first);
+        let width = rows.plan.columns.len();
+        let rows = self.with_generated(rows, info)?;
+        let mut rest = rows.plan.clone();
+        for rule in rules.iter().filter(|rule| rule.is_instead) {
+            if let Some((condition, _)) = self.rule_condition(rule, (info, change), &rows)? {
+                rest = self.filter(rest, condition.is_not_true())?;
+            }
+        }
+        rest.columns.truncate(width);
+        Ok(self.finished(rest))
     }
 
     /// Gives the generated columns of `new` their values. A change's plan does not have these,
@@ -155,37 +178,67 @@ impl Compiler<'_> {
         Ok(rows)
     }
 
-    /// Adds the steps of a rule, and gives its condition.
+    /// A stored condition or action of a rule.
+    fn rule_tree(
+        &self,
+        stored: &Stored,
+        rule: &RuleInfo,
+        (info, change): (&Arc<RelationInfo>, AccessKind),
+    ) -> Result<Query> {
+        let bind = || self.binder().stored_action((stored, &rule.uses), info, change);
+        let query = self.in_definition(bind)?.intact()?;
+        // It is the relation's owner who reads `old` and `new`.
+        let named = row_columns(&query, info);
+        if !named.is_empty() {
+            let mut accesses = self.accesses.borrow_mut();
+            accesses.of(info.oid, Some(info.oid), AccessKind::Select).columns.extend(named);
+        }
+        Ok(query)
+    }
+
+    /// The condition of a rule over some rows, and whether it names them.
+    fn rule_condition(
+        &self,
+        rule: &RuleInfo,
+        (info, change): (&Arc<RelationInfo>, AccessKind),
+        rows: &Source,
+    ) -> Result<Option<(Expr, bool)>> {
+        let Some(stored) = &rule.condition else { return Ok(None) };
+        let query = self.rule_tree(stored, rule, (info, change))?;
+        let compile = || {
+            let tree = query.as_select().and_then(|select| select.filter.as_ref());
+            let env = Environment::new(&rows.scope, None, None, "WHERE");
+            tree.map(|tree| self.condition(tree, &env, "WHERE")).transpose()
+        };
+        let names_rows = !row_columns(&query, info).is_empty();
+        Ok(self.in_rule((info.oid, change), rows, compile)?.map(|it| (it, names_rows)))
+    }
+
+    /// Adds the steps of a rule.
     fn add_actions(
         &self,
         all: &mut Rewriting,
         rule: &RuleInfo,
         returning: Option<&BoundReturning>,
-    ) -> Result<Option<Expr>> {
-        let Rewriting { info, change, rows, bound } = all;
-        let mut rows = rows.clone();
-        let mut condition = None;
-        let load = |stored: &Stored| -> Result<Query> {
-            Ok(self
-                .in_definition(|| self.binder().stored_action((stored, &rule.uses), info, *change))?
-                .intact()?)
-        };
-        if let Some(stored) = &rule.condition {
-            let query = load(stored)?;
-            let compile = || {
-                let tree = query.as_select().and_then(|select| select.filter.as_ref());
-                let env = Environment::new(&rows.scope, None, None, "WHERE");
-                tree.map(|tree| self.condition(tree, &env, "WHERE")).transpose()
-            };
-            condition = self.in_rule((info.oid, *change), &rows, compile)?;
+    ) -> Result<()> {
+        let Rewriting { info, change, rows, without_target, bound } = all;
+        let (mut rows, mut without_target) = (rows.clone(), without_target.clone());
+        if let Some((condition, is_of_rows)) =
+            self.rule_condition(rule, (&*info, *change), &rows)?
+        {
+            let plain = without_target.filter(|_| !is_of_rows);
+            without_target = plain.map(|plan| self.filter(plan, condition.clone())).transpose()?;
+            rows.plan = self.filter(rows.plan, condition)?;
         }
-        if let Some(condition) = &condition {
-            rows.plan = self.filter(rows.plan, condition.clone())?;
-        }
+        // An item without columns, so that an action knows that its target is joined.
+        let without_target =
+            without_target.map(|plan| Source { plan, scope: ScopeTable::default().into() });
         for action in &rule.actions {
             self.count_action()?;
             let mut query = match action.clone() {
-                RuleAction::Statement(stored) => load(&stored)?,
+                RuleAction::Statement(stored) => {
+                    self.rule_tree(&stored, rule, (&*info, *change))?
+                }
                 RuleAction::Notify { channel, payload } => {
                     bound.steps.push(BoundStatement::Utility(Arc::new(Statement::Notify {
                         channel,
@@ -198,7 +251,9 @@ impl Compiler<'_> {
                 query.clear_returning();
             }
             let compile = || self.query_statement(&query);
-            let mut step = self.in_rule((info.oid, *change), &rows, compile)?;
+            let plain = without_target.as_ref().filter(|_| row_columns(&query, info).is_empty());
+            let rows = plain.unwrap_or(&rows);
+            let mut step = self.in_rule((info.oid, *change), rows, compile)?;
             if let Some(wanted) = returning.filter(|_| step.returning().is_some()) {
                 self.return_through(&mut step, wanted, info)?;
                 bound.returned = Some(bound.steps.len());
@@ -208,7 +263,7 @@ impl Compiler<'_> {
             }
             bound.steps.push(step);
         }
-        Ok(condition)
+        Ok(())
     }
 
     fn count_action(&self) -> Result<()> {
@@ -230,7 +285,7 @@ impl Compiler<'_> {
         compile: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         self.rules.borrow_mut().push((relation, change, rows.clone()));
-        self.owners.borrow_mut().push(relation);
+        self.owners.borrow_mut().push(Some(relation));
         let done = self.in_definition(compile);
         self.owners.borrow_mut().pop();
         self.rules.borrow_mut().pop();
@@ -295,6 +350,17 @@ fn change_of(statement: &BoundStatement) -> Option<(Oid, AccessKind)> {
         BoundStatement::Delete(delete) => Some((delete.target, AccessKind::Delete)),
         _ => None,
     }
+}
+
+/// The columns of `old` and `new` that a part of a rule names.
+fn row_columns(query: &Query, info: &RelationInfo) -> Vec<i16> {
+    let is_row = |item: ItemId| [ItemId::OLD, ItemId::NEW].contains(&item);
+    let named = Node::Query(query).expressions().flat_map(|part| match part.kind {
+        Kind::Column(column) if is_row(column.item) => vec![column.number],
+        Kind::WholeRow(item) if is_row(item) => info.columns.iter().map(|it| it.attnum).collect(),
+        _ => Vec::new(),
+    });
+    named.collect()
 }
 
 fn kind_of(step: &BoundStatement) -> Option<AccessKind> {

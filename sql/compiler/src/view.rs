@@ -28,7 +28,7 @@ impl Compiler<'_> {
         view: &ViewInfo,
         compile: impl FnOnce(&Query) -> Result<T>,
     ) -> Result<T> {
-        self.owners.borrow_mut().push(info.oid);
+        self.owners.borrow_mut().push((!view.is_invoker).then_some(info.oid));
         let query = || compile(&self.binder().view(view)?.intact()?);
         let done = self.in_definition(|| with_stack(query));
         self.owners.borrow_mut().pop();

@@ -24,7 +24,7 @@ use crate::differential::random::Random;
 
 /// The rules by name.
 #[derive(Debug, Default)]
-pub(super) struct Grammar(BTreeMap<String, Rule>);
+pub struct Grammar(BTreeMap<String, Rule>);
 
 #[derive(Debug)]
 struct Rule {
@@ -52,8 +52,15 @@ impl Grammar {
         grammar
     }
 
+    /// A grammar of its own, in the same notation.
+    pub fn parse(text: &str) -> Self {
+        let mut grammar = Self::default();
+        grammar.add(text);
+        grammar
+    }
+
     /// Draws a text from a rule.
-    pub(super) fn draw(&self, rule: &str, seed: u64) -> String {
+    pub fn draw(&self, rule: &str, seed: u64) -> String {
         let random = Random::new(seed, "grammar");
         Drawing { grammar: self, seed, random, variables: BTreeMap::new() }.named(rule)
     }

@@ -18,6 +18,7 @@
 mod access_paths;
 mod joins;
 mod plans;
+mod privileges;
 
 use std::fmt::Write;
 use std::path::PathBuf;

@@ -21,6 +21,8 @@ use common::datum::Datum;
 use common::error::{Report, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use compiler::bound::BoundStatement;
+use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::definer::{AsOwner, prepare_as_server};
@@ -297,18 +299,32 @@ async fn fill(
         names,
         Some(Overriding::System),
     ));
+    let caller = session.role();
     let session = &mut *AsOwner::of(session, old.oid)?;
     // The table's own rows are all there, whatever its owner may see of them.
     let insert = match rewrite.source {
         Some(_) => session.prepare(&parsed, Vec::new())?,
         None => prepare_as_server(session, &parsed, Vec::new())?,
     };
+    // The rows would get the owner's name in place of the caller's.
+    if caller != session.role() && rewrite.source.is_none() && names_current_user(&insert) {
+        let refused = "current_user in the rewrite of a table by another role than its owner";
+        return Err(Report::unsupported(refused)
+            .with_hint("Write the name as a constant, or take on the owner with SET ROLE."));
+    }
     match executor::execute::execute_inside(session, &insert).await? {
         StatementResult::Command(tag) => {
             Ok(tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0))
         }
         _ => Ok(0),
     }
+}
+
+fn names_current_user(insert: &Prepared) -> bool {
+    const NAMES: [&str; 4] = ["current_user", "current_role", "user", "getpgusername"];
+    let BoundStatement::Insert(insert) = &insert.bound.statement else { return false };
+    let rows = insert.source.query();
+    rows.has_part(|part| functions::described_call(part).is_some_and(|it| NAMES.contains(&it.name)))
 }
 
 /// The two tables exchange their key spaces; the old one takes the new definition.

@@ -169,6 +169,16 @@ pub(crate) struct Source {
     pub(crate) scope: Scope,
 }
 
+/// The rows of a change as its rules see them. Unlike its own plan, they have every joined row, and
+/// are those that the policies show, whether or not these let the change write them.
+pub(crate) struct RuleRows {
+    /// The columns of `old`, and then those of `new`.
+    pub(crate) rows: Plan,
+    /// The rows of FROM and WHERE, if these do not name the target. An action that names neither
+    /// `old` nor `new` runs for them.
+    pub(crate) without_target: Option<Plan>,
+}
+
 /// Where a table's row is in a plan, for a FROM item that is a table.
 #[derive(Clone, Debug)]
 pub(crate) struct ScopeRow {

@@ -16,12 +16,13 @@ use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::plan::Plan;
 use crate::context::relation::{Output, Relation};
-use crate::context::scope::{Scope, row_table};
+use crate::context::scope::{RuleRows, Scope, row_table};
 use crate::context::{Compiler, needs_plan, system_columns};
 use crate::dml::assignments::refuse_generated;
 use crate::dml::returning::given_columns;
 use crate::dml::target::column_index;
 use crate::error::{CompileError, Result};
+use crate::security::target_uses::TargetUses;
 use crate::view::updatable::{InsertTarget, ViewChange, ViewTarget};
 
 /// The plan of the rows to insert, and the first of them if it can be computed without it.
@@ -29,7 +30,8 @@ type InsertSource = (Plan, Option<FirstRow>);
 
 impl Compiler<'_> {
     pub(crate) fn insert(&self, insert: &Insert, ctes: Option<&Ctes<'_>>) -> Result<BoundInsert> {
-        let (info, view) = self.written(insert.target.relation, ViewChange::Insert)?;
+        let uses = TargetUses::of_insert(insert);
+        let (info, view) = self.used_target(insert.target.relation, ViewChange::Insert, &uses)?;
         let shape = view.as_ref().map_or(&info, |view| &view.shape);
         let positions = self.insert_columns(shape, view.as_ref(), &insert.columns)?;
         let (source, first_row) = self.insert_source(insert, &info, &positions, ctes)?;
@@ -40,8 +42,16 @@ impl Compiler<'_> {
         let given = given_columns(&mut scope, info.is_declaratively_partitioned, is_upsert);
         self.stamp_rows(&mut scope, &insert.returning);
         let mut returning = self.returning(&insert.returning, &scope, &given, ctes)?;
-        let reads = returning.is_some() || on_conflict.is_some();
-        let checked = self.beneath(view.as_ref(), || self.checked_insert(&source, &info, reads))?;
+        let reads = uses.selects();
+        if self.has_rules(info.oid, AccessKind::Insert) {
+            let rows = self.reopened(&self.finished(source.clone()));
+            self.rule_rows.replace(Some(RuleRows { rows, without_target: None }));
+        }
+        let is_written = !self.is_replaced(info.oid, AccessKind::Insert);
+        let checked = match is_written {
+            true => self.beneath(view.as_ref(), || self.checked_insert(&source, &info, reads))?,
+            false => None,
+        };
         let first_row = first_row.filter(|_| checked.is_none());
         let source = self.finished(checked.unwrap_or(source));
         let updates = on_conflict
@@ -49,7 +59,8 @@ impl Compiler<'_> {
             .is_some_and(|conflict| matches!(conflict.action, ConflictAction::Update { .. }));
         let kinds =
             [RowCheckKind::Inserted].into_iter().chain(updates.then_some(RowCheckKind::Updated));
-        let checks = self.row_checks(&info, view.as_ref(), kinds, reads)?;
+        let kinds = kinds.filter(|_| is_written).map(|kind| (kind, reads));
+        let checks = self.row_checks(&info, view.as_ref(), kinds)?;
         if let Some(view) = &view {
             on_conflict = on_conflict.map(|conflict| view.conflict(self, conflict)).transpose()?;
             returning = returning.map(|returning| view.returning(self, returning)).transpose()?;
@@ -100,7 +111,7 @@ impl Compiler<'_> {
         Ok((plan?, first))
     }
 
-    /// Where the values go in the table's row. It notes that these columns are written.
+    /// Where the values go in the table's row.
     pub(crate) fn insert_columns(
         &self,
         shape: &RelationInfo,
@@ -115,12 +126,6 @@ impl Compiler<'_> {
             })
         };
         let named = columns.iter().map(target).collect::<Result<Vec<_>>>()?;
-        self.note_written(
-            shape,
-            view,
-            AccessKind::Insert,
-            &named.iter().map(|it| it.at).collect::<Vec<_>>(),
-        );
         match view {
             Some(view) => view.positions(&named),
             None => Ok(named),

@@ -27,6 +27,7 @@ use crate::context::scope::{RowIdentity, Scope, ScopeTable, Source};
 use crate::context::{Compiler, system_columns};
 use crate::dml::returning::Returns;
 use crate::error::Result;
+use crate::security::target_uses::TargetUses;
 use crate::view::updatable::{ViewChange, ViewTarget};
 
 /// What one WHEN clause does: its values are those of all visible columns.
@@ -60,6 +61,8 @@ struct Written {
     view: Option<ViewTarget>,
     /// The columns of `info` in the plan.
     old: Vec<TypedExpr>,
+    /// Whether the statement reads them, so that the SELECT policies apply.
+    selects: bool,
 }
 
 impl Written {
@@ -175,15 +178,20 @@ impl Compiler<'_> {
         {
             return refused("MERGE is not supported for relations with rules.");
         }
-        self.note_use(named.oid, AccessKind::Select, []);
         Ok((info, view))
     }
 
     /// The target's rows, their identity, and a value that is NULL only where a join adds a row.
     fn merge_target(&self, merge: &Merge) -> Result<(Written, Source, RowIdentity, Expr)> {
         let (info, view) = self.merged_relation(merge)?;
-        let (plan, mut own, identity) = self.beneath(view.as_ref(), || self.target_scan(&info))?;
-        let mut plan = self.beneath(view.as_ref(), || self.secured(plan, &own, &info, &['r']))?;
+        let uses = TargetUses::of_merge(merge);
+        self.note_target(&info, ViewTarget::levels(view.as_ref()), &uses);
+        let (mut plan, mut own, identity) =
+            self.beneath(view.as_ref(), || self.target_scan(&info))?;
+        self.beneath(view.as_ref(), || self.note_merge_policies(&info))?;
+        if uses.selects() {
+            plan = self.beneath(view.as_ref(), || self.secured(plan, &own, &info, &['r']))?;
+        }
         let old: Vec<TypedExpr> = own.columns.iter().map(|column| column.value.clone()).collect();
         if let Some(view) = &view {
             own = view.scope_table(own, &old)?;
@@ -194,7 +202,7 @@ impl Compiler<'_> {
             _ => (plan, identity[0].clone()),
         };
         let rows = Source { plan, scope: own.called(&merge.target.item).into() };
-        Ok((Written { info, view, old }, rows, identity, mark.expr))
+        Ok((Written { info, view, old, selects: uses.selects() }, rows, identity, mark.expr))
     }
 
     /// Joins the source and the target, keeping the rows without a partner that a clause is for.
@@ -234,18 +242,19 @@ impl Compiler<'_> {
 
     fn bound_merge(
         &self,
-        Written { info, view, .. }: &Written,
+        Written { info, view, selects, .. }: &Written,
         source: Plan,
         branches: Vec<Branch>,
         returning: Option<BoundReturning>,
     ) -> Result<BoundMerge> {
         let actions: Vec<MergeAction> = branches.iter().map(|branch| branch.action).collect();
         let kinds = [
-            actions.contains(&MergeAction::Insert).then_some(RowCheckKind::Inserted),
-            actions.contains(&MergeAction::Update).then_some(RowCheckKind::Updated),
+            (MergeAction::Insert, RowCheckKind::Inserted, *selects && returning.is_some()),
+            (MergeAction::Update, RowCheckKind::Updated, *selects),
         ];
+        let kinds = kinds.into_iter().filter(|(action, ..)| actions.contains(action));
         let checks =
-            self.row_checks(info, view.as_ref(), kinds.into_iter().flatten(), returning.is_some())?;
+            self.row_checks(info, view.as_ref(), kinds.map(|(_, kind, reads)| (kind, reads)))?;
         let returning = match (view, returning) {
             (Some(view), Some(list)) => Some(view.returning(self, list)?),
             (_, list) => list,
@@ -284,18 +293,13 @@ impl Compiler<'_> {
             )?),
         };
         let env = Environment::new(scope, None, ctes, "MERGE");
-        let (Written { info, view, old }, shape) = (written, written.shape());
+        let (Written { info, view, old, selects }, shape) = (written, written.shape());
         let mut positions = Vec::new();
         let (action, values) = match &clause.action {
             tree::MergeAction::Nothing => (MergeAction::Nothing, None),
-            tree::MergeAction::Delete => {
-                self.note_use(shape.oid, AccessKind::Delete, []);
-                (MergeAction::Delete, None)
-            }
+            tree::MergeAction::Delete => (MergeAction::Delete, None),
             tree::MergeAction::Update(assignments) => {
                 let assigned = self.assignments(shape, assignments, &env)?;
-                let named: Vec<usize> = assigned.iter().map(|(at, _)| *at).collect();
-                self.note_written(shape, view.as_ref(), AccessKind::Update, &named);
                 let mut values: Vec<Expr> = old.iter().map(|value| value.expr.clone()).collect();
                 for (at, value) in assigned {
                     let at =
@@ -315,9 +319,9 @@ impl Compiler<'_> {
         let (changes, commands): (_, &'static [char]) = match action {
             MergeAction::Nothing => (None, &[]),
             MergeAction::Delete => (Some('d'), &[]),
-            MergeAction::Update if scopes.is_returned => (Some('w'), &['w', 'r']),
+            MergeAction::Update if *selects => (Some('w'), &['w', 'r']),
             MergeAction::Update => (Some('w'), &['w']),
-            MergeAction::Insert if scopes.is_returned => (None, &['a', 'r']),
+            MergeAction::Insert if *selects && scopes.is_returned => (None, &['a', 'r']),
             MergeAction::Insert => (None, &['a']),
         };
         let condition = changes.into_iter().try_fold(condition, |condition, command| {

@@ -5,7 +5,6 @@ use common::types::SqlType;
 use datafusion::logical_expr::Expr;
 use functions::typed_expr::TypedExpr;
 
-use crate::accesses::AccessKind;
 use crate::bound::{ConflictAction, OnConflict};
 use crate::context::Compiler;
 use crate::context::ctes::Ctes;
@@ -23,15 +22,16 @@ impl Compiler<'_> {
         ctes: Option<&Ctes<'_>>,
     ) -> Result<Option<OnConflict>> {
         let Some(conflict) = on else { return Ok(None) };
-        let arbiter = conflict
-            .arbiter
-            .as_ref()
-            .map(|target| self.arbiter(info, target, table))
-            .transpose()?;
-        if let Some(key) =
-            arbiter.and_then(|oid| info.unique_keys.iter().find(|key| key.oid == oid))
+        // Finding the key compiles the expressions of others too, which the statement does not use.
+        let find = |target| self.apart(|| self.arbiter(info, target, table));
+        let arbiter = conflict.arbiter.as_ref().map(find).transpose()?.map(|(key, _)| key);
+        if let Some(tree::Arbiter::Constraint(_)) = conflict.arbiter
+            && let Some(key) = info.unique_keys.iter().find(|key| Some(key.oid) == arbiter)
         {
-            self.note_use(info.oid, AccessKind::Select, key.attnums.iter().copied());
+            let columns = info.columns.iter().zip(&table.tables[0].columns);
+            columns
+                .filter(|(column, _)| key.attnums.contains(&column.attnum))
+                .for_each(|(_, column)| self.note_read(column));
         }
         let action = match conflict.assignments.as_slice() {
             [] => ConflictAction::Nothing,
@@ -40,11 +40,6 @@ impl Compiler<'_> {
                 scope.tables.push(row_table("excluded", &conflict.excluded, info));
                 let env = Environment::new(&scope, None, ctes, "ON CONFLICT DO UPDATE");
                 let assignments = self.assignments(info, assignments, &env)?;
-                self.note_use(
-                    info.oid,
-                    AccessKind::Update,
-                    assignments.iter().map(|(at, _)| info.columns[*at].attnum),
-                );
                 let filter = conflict
                     .filter
                     .as_ref()

@@ -13,17 +13,16 @@ use crate::error::Result;
 use crate::view::updatable::ViewTarget;
 
 impl Compiler<'_> {
-    /// The checks of a statement that writes rows of these kinds; `reads`: the policies must let it
-    /// see them too.
+    /// The checks of a statement that writes rows of these kinds, each with whether the policies
+    /// must let it see them too.
     pub(super) fn row_checks(
         &self,
         info: &RelationInfo,
         view: Option<&ViewTarget>,
-        kinds: impl IntoIterator<Item = RowCheckKind>,
-        reads: bool,
+        kinds: impl IntoIterator<Item = (RowCheckKind, bool)>,
     ) -> Result<Vec<RowCheck>> {
         let mut checks = Vec::new();
-        for kind in kinds {
+        for (kind, reads) in kinds {
             let command = if kind == RowCheckKind::Inserted { 'a' } else { 'w' };
             let demand = self.beneath(view, || self.demand_after_triggers(info, command, reads))?;
             checks.extend(demand.map(|demand| self.row_check(info, kind, demand)).transpose()?);

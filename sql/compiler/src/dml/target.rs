@@ -8,6 +8,7 @@ use tree::RelationRef;
 
 use crate::context::Compiler;
 use crate::error::{CompileError, Result};
+use crate::security::target_uses::TargetUses;
 use crate::view::updatable::{ViewChange, ViewTarget};
 
 impl Compiler<'_> {
@@ -19,26 +20,30 @@ impl Compiler<'_> {
     ) -> Result<(Arc<RelationInfo>, Option<ViewTarget>)> {
         let info = self.with_domain_defaults(self.relation(relation)?);
         match (info.kind, &info.view) {
-            // Triggers carry it out: it is written like a table.
-            (RelationKind::View, Some(view)) if change.is_instead_of(view.instead) => {
-                self.note_write(&info, None, change);
-                Ok((info, None))
-            }
-            (RelationKind::View, Some(view)) => {
+            // Where triggers carry it out, it is written like a table.
+            (RelationKind::View, Some(view)) if !change.is_instead_of(view.instead) => {
                 let target = self.view_target(&info, view, change)?;
-                if target.chain.iter().any(|(view, _)| self.has_rules(*view, change.access())) {
+                if target.chain.iter().any(|level| self.has_rules(level.view, change.access())) {
                     return Err(CompileError::unsupported(
                         "a rule on a view that is updated automatically",
                     ));
                 }
-                self.note_write(&info, Some(&target), change);
                 Ok((Arc::clone(&target.base), Some(target)))
             }
-            _ => {
-                self.note_write(&info, None, change);
-                Ok((info, None))
-            }
+            _ => Ok((info, None)),
         }
+    }
+
+    /// The same for a statement that does `uses` with it, which are recorded.
+    pub(crate) fn used_target(
+        &self,
+        relation: RelationRef,
+        change: ViewChange,
+        uses: &TargetUses,
+    ) -> Result<(Arc<RelationInfo>, Option<ViewTarget>)> {
+        let (info, view) = self.written(relation, change)?;
+        self.note_target(&info, ViewTarget::levels(view.as_ref()), uses);
+        Ok((info, view))
     }
 
     /// A view whose columns without a default have that of their domain, as a table's have.

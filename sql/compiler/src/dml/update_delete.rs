@@ -7,19 +7,30 @@ use datafusion::common::JoinType;
 use datafusion::logical_expr::{Expr, lit};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use tree::{Delete, Expr as Tree, FromItem, Update};
+use tree::{Assignment, Delete, Expr as Tree, FromItem, Kind, Node, Update};
 
-use crate::accesses::AccessKind;
 use crate::bound::{BoundDelete, BoundReturning, BoundUpdate, RowCheckKind};
 use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
-use crate::context::plan::Plan;
+use crate::context::plan::{Plan, one_row};
 use crate::context::relation::{Output, Relation};
-use crate::context::scope::{RowIdentity, Scope, ScopeTable};
+use crate::context::scope::{RowIdentity, RuleRows, Scope, ScopeTable, Source};
 use crate::dml::returning::Returns;
 use crate::error::{CompileError, Result};
+use crate::security::target_uses::{TargetUses, columns_named};
 use crate::view::updatable::{ViewChange, ViewTarget};
+
+/// What UPDATE and DELETE have in common.
+struct Change<'t> {
+    kind: ViewChange,
+    target: &'t tree::Target,
+    /// FROM or USING.
+    others: &'t [FromItem],
+    filter: Option<&'t Tree>,
+    assignments: &'t [Assignment],
+    uses: TargetUses,
+}
 
 /// The target, and FROM or USING beside it.
 struct Target {
@@ -32,6 +43,8 @@ struct Target {
     /// The columns that the statement may name: the table's or the view's, and those of the others.
     scope: Scope,
     identity: RowIdentity,
+    /// Whether policies concern these rows. They do not if a rule replaces the change.
+    has_policies: bool,
 }
 
 impl Target {
@@ -63,28 +76,22 @@ impl Target {
 
 impl Compiler<'_> {
     pub(crate) fn update(&self, update: &Update, ctes: Option<&Ctes<'_>>) -> Result<BoundUpdate> {
-        let target = self.change_target(&update.target, &update.from, ctes, ViewChange::Update)?;
-        let plan = self.restricted(&target, update.filter.as_ref(), ctes)?;
-        let env = Environment::new(&target.scope, None, ctes, "UPDATE");
-        let mut assigned = self.assignments(target.shape(), &update.assignments, &env)?;
-        let positions: Vec<usize> = assigned.iter().map(|(at, _)| *at).collect();
-        self.note_written(target.shape(), target.view.as_ref(), AccessKind::Update, &positions);
-        if let Some(view) = &target.view {
-            for (at, _) in &mut assigned {
-                *at = view.position(*at, ViewChange::Update)?;
-            }
-            view.refuse_twice(assigned.iter().map(|(at, _)| *at))?;
+        let change = Change {
+            kind: ViewChange::Update,
+            target: &update.target,
+            others: &update.from,
+            filter: update.filter.as_ref(),
+            assignments: &update.assignments,
+            uses: TargetUses::of_update(update),
+        };
+        let (target, selects) = (self.change_target(&change, ctes, false)?, change.uses.selects());
+        let mut plan = self.restricted(&target, change.filter, ctes)?;
+        let (mut new, assigned) = self.new_row(&target, change.assignments, ctes)?;
+        if target.has_policies {
+            (plan, new) = self.beneath(target.view.as_ref(), || {
+                self.checked_rows(plan, &target.info, new, 'w', selects)
+            })?;
         }
-
-        let new = target.info.columns.iter().enumerate().map(|(at, column)| {
-            match assigned.iter().find(|(position, _)| *position == at) {
-                Some((_, value)) => TypedExpr::new(value.clone(), column.ty),
-                None => target.own[at].clone(),
-            }
-        });
-        let (plan, new) = self.beneath(target.view.as_ref(), || {
-            self.checked_rows(plan, &target.info, new.collect(), 'w', true)
-        })?;
         let mut outputs = outputs_of(&target.identity);
         outputs.extend(target.own_outputs());
         let named = target.info.columns.iter().zip(new);
@@ -101,10 +108,10 @@ impl Compiler<'_> {
             (&update.returning, true),
             ctes,
         )?;
-        let assigned = assigned.into_iter().map(|(at, _)| at).collect();
         let returning = target.returning(self, returning)?;
-        let checks =
-            self.row_checks(&target.info, target.view.as_ref(), [RowCheckKind::Updated], true)?;
+        let kinds = target.has_policies.then_some((RowCheckKind::Updated, selects));
+        let checks = self.row_checks(&target.info, target.view.as_ref(), kinds)?;
+        self.keep_rule_rows(&change, &target, ctes)?;
         Ok(BoundUpdate {
             target: target.info.oid,
             source: self.finished(source.plan),
@@ -115,8 +122,16 @@ impl Compiler<'_> {
     }
 
     pub(crate) fn delete(&self, delete: &Delete, ctes: Option<&Ctes<'_>>) -> Result<BoundDelete> {
-        let target = self.change_target(&delete.target, &delete.using, ctes, ViewChange::Delete)?;
-        let plan = self.restricted(&target, delete.filter.as_ref(), ctes)?;
+        let change = Change {
+            kind: ViewChange::Delete,
+            target: &delete.target,
+            others: &delete.using,
+            filter: delete.filter.as_ref(),
+            assignments: &[],
+            uses: TargetUses::of_delete(delete),
+        };
+        let target = self.change_target(&change, ctes, false)?;
+        let plan = self.restricted(&target, change.filter, ctes)?;
         let mut outputs = outputs_of(&target.identity);
         outputs.extend(target.own_outputs());
         let (returning, source) = self.change_source(
@@ -128,27 +143,105 @@ impl Compiler<'_> {
             ctes,
         )?;
         let returning = target.returning(self, returning)?;
+        self.keep_rule_rows(&change, &target, ctes)?;
         Ok(BoundDelete { target: target.info.oid, source: self.finished(source.plan), returning })
     }
 
+    /// The values of the table's columns after the assignments, and the indexes of those assigned.
+    fn new_row(
+        &self,
+        target: &Target,
+        assignments: &[Assignment],
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<(Vec<TypedExpr>, Vec<usize>)> {
+        let env = Environment::new(&target.scope, None, ctes, "UPDATE");
+        let (mut new, mut assigned) = (target.own.clone(), Vec::new());
+        for (at, value) in self.assignments(target.shape(), assignments, &env)? {
+            let view = target.view.as_ref();
+            let at = view.map_or(Ok(at), |view| view.position(at, ViewChange::Update))?;
+            new[at] = TypedExpr::new(value, target.info.columns[at].ty);
+            assigned.push(at);
+        }
+        target.view.iter().try_for_each(|view| view.refuse_twice(assigned.iter().copied()))?;
+        Ok((new, assigned))
+    }
+
+    /// Compiles the rows of a change once more, if it has rules.
+    fn keep_rule_rows(
+        &self,
+        change: &Change<'_>,
+        own: &Target,
+        ctes: Option<&Ctes<'_>>,
+    ) -> Result<()> {
+        if !self.has_rules(own.info.oid, change.kind.access()) {
+            return Ok(());
+        }
+        let target = self.change_target(change, ctes, true)?;
+        let plan = self.restricted(&target, change.filter, ctes)?;
+        let mut outputs: Vec<Output> = target.own_outputs().collect();
+        if change.kind == ViewChange::Update {
+            outputs.extend(outputs_of(&self.new_row(&target, change.assignments, ctes)?.0));
+        }
+        let rows = self.reopened(&self.finished(self.project(plan, outputs)?.plan));
+
+        let names_target = |filter: &Tree| {
+            matches!(filter.kind, Kind::CurrentOf(_))
+                || !columns_named(&change.target.item, Node::Expr(filter)).is_empty()
+        };
+        let is_needed = change.filter.is_some_and(names_target)
+            || target.view.as_ref().is_some_and(|view| !view.conditions.is_empty());
+        let without_target = (!is_needed).then(|| self.other_rows(change, ctes)).transpose()?;
+        self.rule_rows.replace(Some(RuleRows { rows, without_target }));
+        Ok(())
+    }
+
+    /// The rows of FROM or USING for a condition that does not name the target.
+    fn other_rows(&self, change: &Change<'_>, ctes: Option<&Ctes<'_>>) -> Result<Plan> {
+        let rows = match change.others {
+            [] => Source { plan: one_row(), scope: Scope::default() },
+            others => self.sources(others, None, ctes)?,
+        };
+        let Some(tree) = change.filter else { return Ok(rows.plan) };
+        let env = Environment::new(&rows.scope, None, ctes, "WHERE").filtering();
+        let holds = self.condition(tree, &env, "WHERE")?;
+        self.filter(rows.plan, holds)
+    }
+
+    /// The rows that a change may write, or with `is_for_rules` those that its rules may read.
     fn change_target(
         &self,
-        tree::Target { relation, item }: &tree::Target,
-        others: &[FromItem],
+        change: &Change<'_>,
         ctes: Option<&Ctes<'_>>,
-        change: ViewChange,
+        is_for_rules: bool,
     ) -> Result<Target> {
-        let (info, view) = self.written(*relation, change)?;
+        let Change { kind, target: tree::Target { relation, item }, others, uses, .. } = change;
+        let (info, view) = self.used_target(*relation, *kind, uses)?;
         let (mut plan, mut table, identity) = self.target_scan(&info)?;
-        let commands = if change == ViewChange::Delete { ['d', 'r'] } else { ['w', 'r'] };
-        plan = self.beneath(view.as_ref(), || self.secured(plan, &table, &info, &commands))?;
+        let commands: &[char] = match (*kind == ViewChange::Delete, is_for_rules, uses.selects()) {
+            (true, true, _) => &['r'],
+            (true, false, true) => &['d', 'r'],
+            (true, false, false) => &['d'],
+            (false, false, false) => &['w'],
+            (false, ..) => &['w', 'r'],
+        };
+        let has_policies = is_for_rules || !self.is_replaced(info.oid, kind.access());
+        if has_policies {
+            plan = self.beneath(view.as_ref(), || self.secured(plan, &table, &info, commands))?;
+        }
         let own: Vec<TypedExpr> = table.columns.iter().map(|column| column.value.clone()).collect();
         if let Some(view) = &view {
             table = view.scope_table(table, &own)?;
             plan = view.shown(self, plan, &own)?;
         }
-        let mut target =
-            Target { info, plan, own, view, scope: table.called(item).into(), identity };
+        let mut target = Target {
+            info,
+            plan,
+            own,
+            view,
+            scope: table.called(item).into(),
+            identity,
+            has_policies,
+        };
         if !others.is_empty() {
             let source = self.sources(others, None, ctes)?;
             target.scope.tables.extend(source.scope.tables);
@@ -239,8 +332,8 @@ impl Compiler<'_> {
     }
 }
 
-fn outputs_of(identity: &RowIdentity) -> Vec<Output> {
-    identity
+fn outputs_of(values: &[TypedExpr]) -> Vec<Output> {
+    values
         .iter()
         .map(|value| Output { name: String::new(), value: value.clone(), origin: None })
         .collect()

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use binder::schema::{RelationInfo, RelationKind, RowPolicy, RowSecurity, ViewInfo};
 use common::datum::Datum;
-use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::logical_expr::{Expr, lit};
@@ -27,6 +26,7 @@ use crate::context::relation::Output;
 use crate::context::scope::{ScopeColumn, ScopeTable, attnums};
 use crate::dml::merge::case;
 use crate::error::{CompileError, Result};
+use crate::security::privileges::unrecorded;
 use crate::view::updatable::{ViewTarget, row_values};
 
 /// What a condition is for.
@@ -44,8 +44,7 @@ impl Compiler<'_> {
         if info.kind != RelationKind::Table {
             return Ok(None);
         }
-        let through = self.owners.borrow().last().copied();
-        Ok(self.view.row_security(info.oid, through, &self.settings)?)
+        Ok(self.view.row_security(info.oid, self.through(), &self.settings)?)
     }
 
     /// Whether policies count for a table.
@@ -59,8 +58,8 @@ impl Compiler<'_> {
         view: Option<&ViewTarget>,
         run: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        let Some((view, _)) = view.and_then(|view| view.chain.first()) else { return run() };
-        self.owners.borrow_mut().push(*view);
+        let Some(level) = ViewTarget::levels(view).first() else { return run() };
+        self.owners.borrow_mut().push(level.through);
         let done = run();
         self.owners.borrow_mut().pop();
         done
@@ -151,6 +150,17 @@ impl Compiler<'_> {
         command: char,
     ) -> Result<Expr> {
         Ok(demanded(condition, self.demands(info, old, command, Purpose::Check("target", true))?))
+    }
+
+    /// Records the accesses of the policies for changes. As in PostgreSQL, a MERGE needs the
+    /// privileges of all of them, whichever actions it has.
+    pub(crate) fn note_merge_policies(&self, info: &RelationInfo) -> Result<()> {
+        let row = row_values("t", info);
+        let all = [('w', true), ('w', false), ('d', true), ('a', false)];
+        for (command, is_old) in all {
+            self.on_trial(|| self.demands(info, &row, command, Purpose::Check("new", is_old)))?;
+        }
+        Ok(())
     }
 
     /// The values of a new row as columns of a plan, if policies are going to look at them.
@@ -307,25 +317,6 @@ impl Compiler<'_> {
         command: char,
         purpose: Purpose,
     ) -> Result<Vec<(Option<String>, Expr)>> {
-        if self.securing.borrow().contains(&info.oid) {
-            let message =
-                format!("infinite recursion detected in policy for relation \"{}\"", info.name);
-            return Err(CompileError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-        }
-        self.securing.borrow_mut().push(info.oid);
-        let found = self.conditions_of(security, table, info, command, purpose);
-        self.securing.borrow_mut().pop();
-        found
-    }
-
-    fn conditions_of(
-        &self,
-        security: &RowSecurity,
-        table: &ScopeTable,
-        info: &RelationInfo,
-        command: char,
-        purpose: Purpose,
-    ) -> Result<Vec<(Option<String>, Expr)>> {
         let said = |policy: &RowPolicy| match purpose {
             // Of rows that are to be seen USING alone speaks.
             Purpose::Check(_, false) if command != 'r' => {
@@ -337,22 +328,18 @@ impl Compiler<'_> {
             .policies
             .iter()
             .filter(|policy| policy.command == command || policy.command == '*');
-        let (mut any, mut all) = (None::<Expr>, Vec::new());
-        for policy in of_command {
-            let Some(stored) = said(policy) else { continue };
-            let condition = self.policy_condition(&stored, table, info, purpose)?;
-            if policy.is_permissive {
-                any = Some(match any {
-                    Some(before) => before.or(condition),
-                    None => condition,
-                });
-            } else {
-                all.push((Some(policy.name.clone()), condition));
-            }
-        }
+        let (permissive, restrictive): (Vec<_>, Vec<_>) = of_command
+            .filter_map(|policy| Some((policy, said(policy)?)))
+            .partition(|(policy, _)| policy.is_permissive);
+        let compiled = |stored: &Arc<ViewInfo>| self.policy_condition(stored, table, info, purpose);
+        let any = permissive.iter().map(|(_, it)| compiled(it)).collect::<Result<Vec<_>>>()?;
         // Without a permissive one nothing is allowed.
-        all.insert(0, (None, any.unwrap_or_else(|| lit(false))));
-        Ok(all)
+        let Some(any) = any.into_iter().reduce(Expr::or) else {
+            return Ok(vec![(None, lit(false))]);
+        };
+        let all =
+            restrictive.iter().map(|(policy, it)| Ok((Some(policy.name.clone()), compiled(it)?)));
+        std::iter::once(Ok((None, any))).chain(all).collect()
     }
 
     fn policy_condition(
@@ -367,37 +354,20 @@ impl Compiler<'_> {
         let select = query.as_select().ok_or_else(wrong)?;
         let condition = select.filter.as_ref().ok_or_else(wrong)?;
         let item = &select.from.first().ok_or_else(wrong)?.first.item;
-        let through = self.owners.borrow().last().copied();
-        let before = self.reads_of(info.oid, through);
-        let scope = table.clone().called(item).into();
+        // A subquery may read the table itself, unless that takes a policy with a subquery again.
+        if condition.has_query() && self.securing.borrow().contains(&info.oid) {
+            let message =
+                format!("infinite recursion detected in policy for relation \"{}\"", info.name);
+            return Err(CompileError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        // What a policy reads of its own row is no business of the user's privileges.
+        let scope = unrecorded(table.clone()).called(item).into();
         let env = Environment::new(&scope, None, None, "policy expressions");
         let env = if purpose == Purpose::Filter { env.filtering() } else { env };
+        self.securing.borrow_mut().push(info.oid);
         let bound = self.in_definition(|| self.condition(condition, &env, "POLICY"));
-        // What a policy reads of its own table is no business of the user's privileges.
-        self.set_reads_of(info.oid, through, before);
+        self.securing.borrow_mut().pop();
         bound
-    }
-
-    fn reads_of(&self, relation: Oid, through: Option<Oid>) -> Option<crate::accesses::Access> {
-        let accesses = self.accesses.borrow();
-        accesses.relations.iter().find(|known| is_read(known, relation, through)).cloned()
-    }
-
-    fn set_reads_of(
-        &self,
-        relation: Oid,
-        through: Option<Oid>,
-        reads: Option<crate::accesses::Access>,
-    ) {
-        let mut accesses = self.accesses.borrow_mut();
-        let at = accesses.relations.iter().position(|known| is_read(known, relation, through));
-        match (at, reads) {
-            (Some(at), Some(reads)) => accesses.relations[at] = reads,
-            (Some(at), None) => {
-                accesses.relations.remove(at);
-            }
-            (None, _) => {}
-        }
     }
 }
 
@@ -424,9 +394,4 @@ fn demanded(condition: Expr, demands: Vec<Expr>) -> Expr {
     demands
         .into_iter()
         .fold(condition, |holds, demand| case(std::iter::once((holds, demand)), lit(false)))
-}
-
-fn is_read(access: &crate::accesses::Access, relation: Oid, through: Option<Oid>) -> bool {
-    (access.relation, access.through, access.kind)
-        == (relation, through, crate::accesses::AccessKind::Select)
 }

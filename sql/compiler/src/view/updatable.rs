@@ -11,12 +11,11 @@ use binder::schema::{
     CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, ViewInfo,
 };
 use common::error::{ErrorKind, Report};
-use common::ids::Oid;
 use common::sqlstate::SqlState;
 use datafusion::logical_expr::{Expr, when};
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::typed_expr::TypedExpr;
-use tree::{Body, Query, Select, SourceKind, Span, Step};
+use tree::{Body, Expr as Tree, Item, Kind, Node, Query, Select, SourceKind, Span, Step};
 
 use crate::accesses::AccessKind;
 use crate::bound::{BoundReturning, ConflictAction, OnConflict};
@@ -27,6 +26,8 @@ use crate::context::plan::Plan;
 use crate::context::scope::{Scope, ScopeColumn, ScopeTable, row_scope, row_table};
 use crate::dml::returning::is_present;
 use crate::error::{CompileError, Result};
+use crate::security::privileges::{ViewLevel, ViewPart, unrecorded};
+use crate::security::target_uses::{TargetUses, columns_named};
 
 /// What is done to a view's rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -103,13 +104,18 @@ pub(crate) struct ViewTarget {
     pub(crate) conditions: Vec<(String, Expr)>,
     /// What new rows must fulfil.
     pub(crate) checks: Vec<ViewCheck>,
-    /// Each view with what is beneath it, the innermost first.
-    pub(crate) chain: Vec<(Oid, Oid)>,
+    /// The views, the innermost first.
+    pub(crate) chain: Vec<ViewLevel>,
     /// For each view with `security_barrier`, how many of the innermost conditions it protects.
     barriers: Vec<usize>,
 }
 
 impl ViewTarget {
+    /// The views through which a change goes, if any.
+    pub(crate) fn levels(view: Option<&Self>) -> &[ViewLevel] {
+        view.map(|view| view.chain.as_slice()).unwrap_or_default()
+    }
+
     /// The table's column that a view's column is; 0A000 for one that is computed.
     pub(crate) fn position(&self, at: usize, change: ViewChange) -> Result<usize> {
         self.columns[at].position.ok_or_else(|| {
@@ -292,9 +298,7 @@ impl Compiler<'_> {
         view: &Arc<ViewInfo>,
     ) -> Result<Option<(Plan, ScopeTable)>> {
         let Ok(target) = self.view_target(info, view, ViewChange::Update) else { return Ok(None) };
-        for (view, beneath) in &target.chain {
-            self.accesses.borrow_mut().of(*beneath, Some(*view), AccessKind::Update);
-        }
+        self.note_beneath(&target.chain, &TargetUses::of_lock(info.columns.len()));
         let (plan, table) = self.scan(&target.base)?;
         let own: Vec<TypedExpr> = table.columns.iter().map(|column| column.value.clone()).collect();
         let plan =
@@ -312,7 +316,8 @@ impl Compiler<'_> {
     ) -> Result<ViewTarget> {
         let refused = |why: &str| change.refused(&info.name, why);
         self.in_view(info, view, |query| {
-            self.view_target_of(info, view, simple_query(query).map_err(refused)?, change)
+            let select = simple_query(query).map_err(refused)?;
+            self.view_target_of(info, view, (query, select), change)
         })
     }
 
@@ -320,7 +325,7 @@ impl Compiler<'_> {
         &self,
         info: &RelationInfo,
         view: &ViewInfo,
-        select: &Select,
+        (query, select): (&Query, &Select),
         change: ViewChange,
     ) -> Result<ViewTarget> {
         const SINGLE: &str = "Views that do not select from a single table or view";
@@ -340,12 +345,14 @@ impl Compiler<'_> {
             (RelationKind::View, Some(view)) => Some(self.view_target(&inner, view, change)?),
             _ => return Err(refused(SINGLE)),
         };
-        let mut scope = Scope::from(row_table("t", &item.first.item, &inner));
+        let item = &*item.first.item;
+        let mut scope = Scope::from(unrecorded(row_table("t", item, &inner)));
         beneath.iter().for_each(|beneath| beneath.show_in(&mut scope.tables[0]));
         let mut base = beneath
             .as_ref()
             .map_or_else(|| Arc::clone(&inner), |beneath| Arc::clone(&beneath.base));
-        let columns = self.view_columns(info, select, &scope, change)?;
+        let (values, parts) = self.view_columns(info, select, (item, &scope), change)?;
+        let columns = positioned(values, &parts, &inner, beneath.as_ref());
         if change != ViewChange::Delete && columns.iter().all(|column| column.position.is_none()) {
             return Err(refused("Views that have no updatable columns"));
         }
@@ -354,10 +361,8 @@ impl Compiler<'_> {
                 Arc::make_mut(&mut base).columns[at].default = Some(default.clone());
             }
         }
-        let mut conditions = Vec::new();
-        if let Some(condition) = self.view_condition(select, &scope)? {
-            conditions.push((info.name.clone(), condition));
-        }
+        let (condition, filter) = self.view_condition(select, (item, &scope))?;
+        let mut conditions = Vec::from_iter(condition.map(|it| (info.name.clone(), it)));
         let inner_conditions =
             beneath.as_ref().map(|b| b.conditions.as_slice()).unwrap_or_default();
         let checks = view_checks(view, &conditions, beneath.as_ref());
@@ -366,19 +371,28 @@ impl Compiler<'_> {
         let (mut chain, mut barriers) =
             beneath.map(|beneath| (beneath.chain, beneath.barriers)).unwrap_or_default();
         barriers.extend(view.is_barrier.then_some(conditions.len()));
-        chain.push((info.oid, inner.oid));
+        chain.push(ViewLevel {
+            view: info.oid,
+            through: self.through(),
+            beneath: inner.oid,
+            check_option: view.check_option,
+            named: columns_named(item, Node::Query(query)),
+            columns: parts,
+            condition: filter,
+        });
         Ok(ViewTarget { base, shape, columns, conditions, checks, chain, barriers })
     }
 
+    /// The value of each column, and what it uses.
     fn view_columns(
         &self,
         info: &RelationInfo,
         select: &Select,
-        scope: &Scope,
+        (item, scope): (&Item, &Scope),
         change: ViewChange,
-    ) -> Result<Vec<ViewColumn>> {
+    ) -> Result<(Vec<TypedExpr>, Vec<ViewPart>)> {
         let env = Environment::new(scope, None, None, "SELECT");
-        let outputs = self.select_list(&select.outputs, &env).map_err(|error| {
+        let explained = |error: CompileError| {
             let report = common::error::SqlError::report(&error);
             let is_misplaced = matches!(report.kind.as_deref(), Some(ErrorKind::InClause { .. }));
             match report.sqlstate {
@@ -393,28 +407,55 @@ impl Compiler<'_> {
                 }
                 _ => error,
             }
-        })?;
-        let mut columns = Vec::with_capacity(outputs.len());
-        for output in outputs {
-            let value = output.value;
-            let position = match &value.expr {
-                Expr::Column(column) => column.name.parse().ok(),
-                _ => None,
-            };
-            columns.push(ViewColumn { value, position });
+        };
+        let (mut values, mut parts) = (Vec::new(), Vec::new());
+        for output in &select.outputs {
+            let compile = || self.select_list(std::slice::from_ref(output), &env);
+            let (compiled, accesses) = self.apart(compile).map_err(explained)?;
+            values.extend(compiled.into_iter().map(|output| output.value));
+            let named = columns_named(item, Node::Expr(&output.value));
+            parts.push(ViewPart { shown: shown_column(&output.value), named, accesses });
         }
-        Ok(columns)
+        Ok((values, parts))
     }
 
-    fn view_condition(&self, select: &Select, scope: &Scope) -> Result<Option<Expr>> {
-        let Some(tree) = &select.filter else { return Ok(None) };
-        let condition = self.condition(
-            tree,
-            &Environment::new(scope, None, None, "WHERE").filtering(),
-            "WHERE",
-        )?;
-        Ok(Some(condition))
+    /// The condition of WHERE, and what it uses.
+    fn view_condition(
+        &self,
+        select: &Select,
+        (item, scope): (&Item, &Scope),
+    ) -> Result<(Option<Expr>, ViewPart)> {
+        let Some(tree) = &select.filter else { return Ok((None, ViewPart::default())) };
+        let env = Environment::new(scope, None, None, "WHERE").filtering();
+        let (condition, accesses) = self.apart(|| self.condition(tree, &env, "WHERE"))?;
+        let named = columns_named(item, Node::Expr(tree));
+        Ok((Some(condition), ViewPart { shown: None, named, accesses }))
     }
+}
+
+/// The column that a view's output shows unchanged. The tree decides, because a cast to another
+/// type may compile to the bare column.
+fn shown_column(value: &Tree) -> Option<i16> {
+    match &value.kind {
+        Kind::Column(column) => Some(column.number).filter(|number| *number > 0),
+        Kind::Cast(inner, _) if inner.ty == value.ty => shown_column(inner),
+        _ => None,
+    }
+}
+
+/// A view's columns over `inner`, each with the column of the table that it shows.
+fn positioned(
+    values: Vec<TypedExpr>,
+    parts: &[ViewPart],
+    inner: &RelationInfo,
+    beneath: Option<&ViewTarget>,
+) -> Vec<ViewColumn> {
+    let position = |part: &ViewPart| {
+        let at = inner.columns.iter().position(|column| Some(column.attnum) == part.shown)?;
+        beneath.map_or(Some(at), |beneath| beneath.columns.get(at)?.position)
+    };
+    let column = |(value, part)| ViewColumn { value, position: position(part) };
+    values.into_iter().zip(parts).map(column).collect()
 }
 
 /// The view as a relation with columns of its own and keys of the table.
