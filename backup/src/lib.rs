@@ -13,6 +13,7 @@
 //! | `chain` | which backups a location has, and which of them lead to a moment |
 //! | `files` | what the files hold, and their names |
 //! | [`location`] | the store, and the checksum of each file |
+//! | `stalls` | the time limits of requests to a store |
 //! | `cluster` | connections to the cluster |
 //! | [`pace`] | the limit of the rate, and progress |
 //!
@@ -27,6 +28,7 @@ pub mod location;
 pub mod pace;
 mod past;
 pub mod restore;
+mod stalls;
 pub mod take;
 pub mod tenant;
 pub mod verify;

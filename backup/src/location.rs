@@ -29,6 +29,7 @@ use url::Url;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::error::{BackupError, Result};
+use crate::stalls::{StallConnector, upload_time};
 
 const MAGIC: &[u8; 8] = b"PARTITAB";
 const FORMAT: u32 = 1;
@@ -80,6 +81,7 @@ impl Location {
                 let store = AmazonS3Builder::from_env()
                     .with_bucket_name(bucket)
                     .with_retry(retry_config())
+                    .with_http_connector(StallConnector)
                     .build()
                     .map_err(|error| refused(&error))?;
                 let name = format!("s3://{bucket}/{prefix}").trim_end_matches('/').into();
@@ -150,7 +152,8 @@ impl Location {
                 .map_err(|error| self.failed("write", file, error))?;
         } else {
             let path = Path::from(file);
-            retried(|| self.store.put(&path, payload.clone()))
+            let time = RETRY_TIME + upload_time(payload.content_length());
+            retried_for(time, || self.store.put(&path, payload.clone()))
                 .await
                 .map_err(|error| self.failed("write", file, error))?;
         }
@@ -246,7 +249,15 @@ async fn retried<T, F>(request: impl Fn() -> F) -> object_store::Result<T>
 where
     F: Future<Output = object_store::Result<T>>,
 {
-    let deadline = Instant::now() + RETRY_TIME;
+    retried_for(RETRY_TIME, request).await
+}
+
+/// The same for another time than the usual one.
+async fn retried_for<T, F>(time: Duration, request: impl Fn() -> F) -> object_store::Result<T>
+where
+    F: Future<Output = object_store::Result<T>>,
+{
+    let deadline = Instant::now() + time;
     loop {
         match request().await {
             Err(error) if is_of_transport(&error) && Instant::now() < deadline => {}

@@ -1,5 +1,7 @@
 //! Backups in an S3-compatible store: SeaweedFS.
 
+mod slow_link;
+
 use std::collections::HashMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
