@@ -29,6 +29,12 @@ pub enum BackupError {
     Faults(Vec<String>),
     #[error("no backup covers {moment}. {covered}")]
     NotCovered { moment: String, covered: String },
+    #[error(
+        "the state at {moment} cannot be found: from {from} to {to} the cluster's time was not the \
+         time of day, as after a clock was set. Choose a moment before or after that, or that of a \
+         backup"
+    )]
+    UncertainMoment { moment: String, from: String, to: String },
     #[error("{0} has the backups of another cluster: choose another location")]
     OtherCluster(String),
     #[error("another backup or restore is using {0}")]

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use bytes::Bytes;
 use catalog::backup::{Image, restored, state_of};
 use catalog::oracle::at_micros;
+use catalog::oracle::diary::uncertain_moments;
 use catalog::state::delta::Entry;
 use common::ids::{RelationId, Timestamp};
 use futures::stream::LocalBoxStream;
@@ -77,6 +78,7 @@ impl<'a> Past<'a> {
         let (before, last) =
             (chain.iter().nth_back(1).map(|backup| &backup.plan), &chain[chain.len() - 1].plan);
         let micros = until.unwrap_or(last.image.micros);
+        require_certain(last, micros)?;
         let at = timestamp(last, micros);
         if backups.manifest(number)?.lost_before.is_some_and(|lost| at < lost) {
             return Err(BackupError::NotCovered {
@@ -197,6 +199,21 @@ impl<'a> Past<'a> {
         }
         Ok(Some((key, row)))
     }
+}
+
+/// Refuses a time within a backup for which [`timestamp`] might give an earlier or a later state.
+fn require_certain(plan: &Plan, micros: i64) -> Result<()> {
+    let Some(after) = plan.after.as_ref().filter(|_| micros != plan.image.micros) else {
+        return Ok(());
+    };
+    let notes = plan.history.iter().filter_map(|it| Some((it.at, it.clock.as_ref()?)));
+    let spans = uncertain_moments((after.micros, after.at), notes);
+    let Some(span) = spans.iter().find(|span| span.contains(&micros)) else { return Ok(()) };
+    Err(BackupError::UncertainMoment {
+        moment: show_moment(micros),
+        from: show_moment(after.micros.max(*span.start())),
+        to: show_moment(plan.image.micros.min(*span.end())),
+    })
 }
 
 /// The snapshot of a backup that has all commits until a time, or a little less where a transaction

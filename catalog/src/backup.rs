@@ -25,6 +25,7 @@ use crate::error::CatalogError;
 use crate::objects::backups::{Hold, Restore};
 use crate::objects::subscriptions::Subscription;
 use crate::objects::{Enforcement, IndexState, PartitionMap, Sequence, Table};
+use crate::oracle::diary::ClockNote;
 use crate::sequences::SequenceState;
 use crate::state::CatalogState;
 use crate::state::changes::Change;
@@ -131,6 +132,9 @@ pub struct Revision {
     /// Since the last revision: clock readings with the last timestamp at each, where the oracle
     /// was ahead of the clock, as it is after a failover.
     pub readings: Vec<(i64, Timestamp)>,
+    /// Absent if a catalog of protocol 16 or earlier has written the revision.
+    #[serde(default)]
+    pub clock: Option<ClockNote>,
 }
 
 /// As calls and answers travel.

@@ -6,9 +6,11 @@
 //! oracle goes on above it.
 //!
 //! The leader of a replicated catalog also promises to keep to a `timeline` while its lease lasts.
-//! Other nodes derive `bounds` from that, and stamp their commits [locally](local).
+//! Other nodes derive `bounds` from that, and stamp their commits [locally](local). Its [`diary`]
+//! relates timestamps to the time of day, for restores.
 
 mod bounds;
+pub mod diary;
 pub mod local;
 mod timeline;
 
@@ -20,6 +22,7 @@ use common::ids::Timestamp;
 use parking_lot::Mutex;
 use rpc::catalog_api::ClockReading;
 
+use self::diary::{Diary, DiaryPage};
 use self::timeline::{SLACK, Timeline, ticks};
 use crate::error::CatalogError;
 use crate::store::{Backend, Counter};
@@ -29,11 +32,6 @@ use crate::store::{Backend, Counter};
 const COUNTER_BITS: u32 = 10;
 /// How far ahead the mark is stored: ten seconds.
 pub(crate) const WINDOW: u64 = 10_000_000 << COUNTER_BITS;
-
-/// While the oracle is ahead of the clock, it keeps one reading for each interval of this length,
-/// and no more than cover a window.
-const READING_MICROS: i64 = 250;
-const READINGS_MAX: usize = 50_000;
 
 /// The longest promise to keep to the timeline.
 pub const PROMISE_MAX: Duration = Duration::from_millis(300);
@@ -51,8 +49,7 @@ struct OracleState {
     last: u64,
     /// Nothing at or above this may be given out yet.
     mark: u64,
-    /// See [`crate::backup::Revision::readings`].
-    readings: Vec<(i64, Timestamp)>,
+    diary: Diary,
     timeline: Option<Timeline>,
     makes_promises: bool,
 }
@@ -72,16 +69,16 @@ impl Oracle {
     /// An oracle that begins above everything that was ever given out.
     pub(crate) fn open(store: Arc<dyn Backend>, clock: Arc<dyn Clock>) -> Self {
         let mark = store.mark(Counter::Oracle);
-        let (readings, timeline) = Default::default();
-        let state = OracleState { last: mark, mark, readings, timeline, makes_promises: true };
+        let (diary, timeline) = Default::default();
+        let state = OracleState { last: mark, mark, diary, timeline, makes_promises: true };
         Self { store, clock, state: Mutex::new(state) }
     }
 
     /// The first of `count` consecutive timestamps, above all that were given before.
     pub fn take(&self, count: u32) -> Result<Timestamp, CatalogError> {
-        let now = self.clock.unix_micros();
         let mut state = self.state.lock();
-        let physical = match state.timeline.map(|it| (it.at(self.clock.monotonic()), it.until)) {
+        let (now, monotonic) = (self.clock.unix_micros(), self.clock.monotonic());
+        let physical = match state.timeline.map(|it| (it.at(monotonic), it.until)) {
             Some((at, until)) if at < until => at,
             Some((_, until)) => at_micros(now).max(until),
             None => at_micros(now),
@@ -89,13 +86,8 @@ impl Oracle {
         let first = physical.0.max(state.last + 1);
         let last = first + u64::from(count.max(1)) - 1;
         state.cover(&*self.store, last)?;
-        state.last = last;
-        if physical_micros(Timestamp(last)) - now > READING_MICROS {
-            state.readings.pop_if(|(read, _)| *read / READING_MICROS == now / READING_MICROS);
-            if state.readings.len() < READINGS_MAX {
-                state.readings.push((now, Timestamp(last)));
-            }
-        }
+        let before = Timestamp(std::mem::replace(&mut state.last, last));
+        state.diary.note((now, monotonic), before, Timestamp(last));
         Ok(Timestamp(first))
     }
 
@@ -140,9 +132,22 @@ impl Oracle {
         state.timeline.map_or(Duration::ZERO, |it| it.time_to(it.until, self.clock.monotonic()))
     }
 
-    /// The readings since the last call.
-    pub(crate) fn take_readings(&self) -> Vec<(i64, Timestamp)> {
-        std::mem::take(&mut self.state.lock().readings)
+    /// Whether its diary asks for a revision: for an event, or else `for_readings`.
+    pub(crate) fn has_news(&self, for_readings: bool) -> bool {
+        self.state.lock().diary.is_due(for_readings)
+    }
+
+    /// Lets `store` make durable what its diary has, which stays there if that fails.
+    pub(crate) fn with_diary<T>(
+        &self,
+        store: impl FnOnce(&DiaryPage) -> Result<T, CatalogError>,
+    ) -> Result<T, CatalogError> {
+        let page = self.state.lock().diary.take();
+        let stored = store(&page);
+        if stored.is_err() {
+            self.state.lock().diary.put_back(page);
+        }
+        stored
     }
 
     /// Lowers the mark to what was given out, so that the next run does not begin ahead of the

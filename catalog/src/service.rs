@@ -361,7 +361,15 @@ impl CatalogService {
 
     /// Looks for silent workers and coordinators until `stop`.
     pub async fn watch_workers(self: Arc<Self>, stop: tokio_util::sync::CancellationToken) {
+        let save_diary = || {
+            if let Err(error) = self.save_diary() {
+                tracing::warn!(%error, "could not store what restores need of the clock");
+            }
+        };
+        // At once, or the next run might not learn that this one has begun.
+        save_diary();
         while stop.run_until_cancelled(rpc::beat::beat(WORKER_SILENCE / 3)).await.is_some() {
+            save_diary();
             if let Err(error) = self.mark_silent_workers() {
                 tracing::warn!(%error, "could not mark silent workers");
             }

@@ -13,6 +13,7 @@ use crate::error::CatalogError;
 use crate::objects::PartitionMap;
 use crate::objects::backups::{Hold, Restore};
 use crate::objects::roles::{BOOTSTRAP, Role};
+use crate::oracle::diary::DiaryPage;
 use crate::placement::place_restored;
 use crate::state::CatalogState;
 use crate::state::changes::{Change, RoleChange};
@@ -68,15 +69,17 @@ impl CatalogService {
         to: &Arc<CatalogState>,
         proposal: u64,
     ) -> Result<(), CatalogError> {
-        let (mut history, readings) = (self.history.lock(), self.oracle.take_readings());
+        let mut history = self.history.lock();
         let oldest = to.holds().map(|hold| hold.version).min().unwrap_or(to.version());
-        let revision = if oldest < to.version() { self.revision(from, to, readings) } else { None };
         let needless: Vec<CatalogVersion> =
             history.revisions.range(..=oldest).map(|(version, _)| *version).collect();
-        let removals = needless.iter().map(|version| revision_entry(*version, None));
-        let entries = removals
-            .chain(revision.clone().map(|revision| revision_entry(to.version(), Some(revision))));
-        self.store.save(from, to, proposal, entries.collect())?;
+        let revision = self.oracle.with_diary(|page| {
+            let revision = if oldest < to.version() { self.revision(from, to, page) } else { None };
+            let removals = needless.iter().map(|version| revision_entry(*version, None));
+            let added = revision.clone().map(|it| revision_entry(to.version(), Some(it)));
+            self.store.save(from, to, proposal, removals.chain(added).collect())?;
+            Ok(revision)
+        })?;
         if !needless.is_empty() {
             *history = History::new(history.revisions.split_off(&CatalogVersion(oldest.0 + 1)));
         }
@@ -92,11 +95,11 @@ impl CatalogService {
         &self,
         from: &Arc<CatalogState>,
         to: &Arc<CatalogState>,
-        readings: Vec<(i64, Timestamp)>,
+        page: &DiaryPage,
     ) -> Option<Bytes> {
         let (old, new) = (from.public(), to.public());
         let (entries, is_preparing) = (backup::objects(new.delta_from(&old)), to.is_preparing());
-        if entries.is_empty() && readings.is_empty() && is_preparing == from.is_preparing() {
+        if entries.is_empty() && page.is_empty() && is_preparing == from.is_preparing() {
             return None;
         }
         let (old, new) = (old.contents(), new.contents());
@@ -116,8 +119,27 @@ impl CatalogService {
             is_preparing,
             sequence_states,
             dropped_maps,
-            readings,
+            readings: page.readings.clone(),
+            clock: Some(page.clock.clone()),
         }))
+    }
+
+    /// Writes a revision for the sake of the oracle's diary, so that a crash loses little of it,
+    /// and a restore knows what is lost. Readings alone fill only a part of the history.
+    pub(super) fn save_diary(&self) -> Result<(), CatalogError> {
+        if self.state().holds().next().is_none() {
+            return Ok(());
+        }
+        // The oracle looks at its clock only when it is used.
+        self.oracle.take(1)?;
+        let has_room = self.history.lock().bytes < HISTORY_BYTES_MAX / 4;
+        if self.oracle.has_news(has_room) {
+            let unchanged = |state: &CatalogState| {
+                Ok(state.holds().take(1).map(|hold| Change::PutHold(Hold::clone(hold))).collect())
+            };
+            self.change(unchanged)?;
+        }
+        Ok(())
     }
 
     pub(super) fn expire_holds(&self) -> Result<(), CatalogError> {
