@@ -67,6 +67,8 @@ pub(crate) struct ReplicaContext {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) joined: Arc<SetOnce<Arc<Context>>>,
+    /// The addresses that the node was started with.
+    pub(crate) seeds: Vec<String>,
 }
 
 impl ReplicaContext {
@@ -344,9 +346,14 @@ impl Service for Replicated<'_> {
         self.slot.serve(self.around, replica, leadership, stop).await
     }
 
-    /// From the journal: the process may need this copy in order to join.
+    /// From the journal and the command line: the process may need this copy in order to join.
     fn addresses(&self) -> Vec<String> {
-        self.around.store.journal().get(CATALOG_ADDRESSES).ok().flatten().unwrap_or_default()
+        let noted = self.around.store.journal().get(CATALOG_ADDRESSES).ok().flatten();
+        let mut addresses: Vec<String> = noted.unwrap_or_default();
+        let seeds = self.around.seeds.iter().filter(|seed| !addresses.contains(seed));
+        let seeds: Vec<String> = seeds.cloned().collect();
+        addresses.extend(seeds);
+        addresses
     }
 
     fn keeps_copy(&self) -> bool {

@@ -13,6 +13,7 @@
 
 mod api;
 mod placement;
+mod reachability;
 
 use common::sqlstate::SqlState;
 use rpc::route::Locality;
@@ -41,8 +42,9 @@ use tokio::sync::{SetOnce, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use worker::Environment;
-use worker::identity::{Description, Identity, Keepers, Registered};
+use worker::identity::{Description, Identity, Keepers, Registered, stored_id};
 
+use self::reachability::Reachability;
 use crate::catalog_slot::{self, CatalogSlot, ReplicaContext};
 use crate::context::{CATALOG_ADDRESSES, Context, memory_share};
 use crate::gossip;
@@ -57,6 +59,9 @@ pub(crate) const LOST: &str = "lost";
 pub const OWN_ADDRESS: &str = "this process";
 /// How long the node's own registration may take to arrive in its view.
 const CATALOG_WAIT: Duration = Duration::from_secs(30);
+/// Attempts to register, each of which waits for a leader, and the pause between them.
+const REGISTRATIONS_MAX: u32 = 12;
+const REGISTRATION_PAUSE: Duration = Duration::from_millis(200);
 /// How long the handovers of a node that stops may take altogether, and how often they are looked
 /// at.
 const LEAVE_WAIT: Duration = Duration::from_secs(9);
@@ -109,7 +114,8 @@ pub struct Host {
     running: Mutex<BTreeMap<ReplicaKey, Running>>,
     /// It has the catalog's only copy, or had at its start.
     is_founder: bool,
-    /// Heartbeats, and following the catalog's placement.
+    reachability: Reachability,
+    /// Heartbeats, following the catalog's placement, and watching its links.
     tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Where gossip messages go, once it takes part.
     gossip: OnceLock<mpsc::Sender<Bytes>>,
@@ -140,8 +146,10 @@ impl Host {
         let has_moved =
             replica.is_some() || store.journal().get::<Vec<String>>(CATALOG_ADDRESSES)?.is_some();
         let own = if has_moved { None } else { own_catalog()? };
+        let (joined, seeds) = (Arc::new(SetOnce::new()), options.join.clone());
         let host = Arc::new(Self {
-            around: ReplicaContext { store, transport, clock, joined: Arc::new(SetOnce::new()) },
+            around: ReplicaContext { store, transport, clock, joined, seeds },
+            reachability: Reachability::new(),
             is_founder: own.is_some(),
             options,
             membership,
@@ -204,8 +212,7 @@ impl Host {
         self.context().map(|context| context.peer.worker)
     }
 
-    /// Waits for the catalog, registers, and starts the replicas. Others must be able to call the
-    /// host by now.
+    /// Waits for the catalog and for a call of another node, registers, and starts the replicas.
     ///
     /// The future is boxed so that this crate compiles it, with the replicas' tasks, and not each
     /// caller.
@@ -228,8 +235,8 @@ impl Host {
             }
             None => Keepers { keeper: Arc::clone(journal.engine()), journal: None },
         };
-        let registered =
-            Registered::register(keepers, view.catalog().as_ref(), self.description()?).await?;
+        self.await_call_back(&view, stored_id(&keepers.keeper)).await;
+        let registered = self.register(&view, keepers).await?;
         view.cache.wait_for(registered.version(), CATALOG_WAIT).await?;
         if options.runs_catalog && journal.get::<WorkerId>(WORKER)?.is_none() {
             journal.set(CLUSTER, &view.cache.cluster()).await?;
@@ -258,10 +265,31 @@ impl Host {
             Box::pin(self.start_founded(&context, engine)).await?;
         }
         _ = self.around.joined.set(Arc::clone(&context));
-        self.tasks
-            .lock()
-            .push(common::tasks::spawn("placement", Arc::clone(self).follow_placement(context)));
+        self.tasks.lock().extend([
+            common::tasks::spawn("placement", Arc::clone(self).follow_placement(context)),
+            common::tasks::spawn("links", Arc::clone(self).watch_links(view.clone())),
+        ]);
         Ok(view)
+    }
+
+    /// Registers, again if the catalog is away. The registration itself may be the cause: it can
+    /// make the catalog a Raft group, which takes a while on a busy machine.
+    async fn register(&self, view: &View, keepers: Keepers) -> Result<Arc<Registered>, Report> {
+        let (catalog, mut attempts) = (view.catalog(), 1);
+        loop {
+            let description = self.description()?;
+            match Registered::register(keepers.clone(), catalog.as_ref(), description).await {
+                Err(error)
+                    if error.sqlstate == SqlState::CONNECTION_FAILURE
+                        && attempts < REGISTRATIONS_MAX =>
+                {
+                    tracing::warn!(%error, "waiting for the catalog");
+                }
+                registered => return registered,
+            }
+            attempts += 1;
+            tokio::time::sleep(REGISTRATION_PAUSE).await;
+        }
     }
 
     /// Takes part in gossip, after [`Self::join`]. The simulation leaves it out, as it decides

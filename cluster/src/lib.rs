@@ -3,7 +3,7 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | [`host`] | the [`Host`]: joining, following the catalog's placement, leaving; the calls of `rpc::host_api` |
+//! | [`host`] | the [`Host`]: joining, following the catalog's placement, watching its links, leaving; the calls of `rpc::host_api` |
 //! | [`view`] | what any node keeps of the cluster: the catalog's state, and the routes |
 //! | `group_slot` | a replica of a group, and the worker that serves it while it leads |
 //! | `catalog_slot` | a copy of the catalog, and the service that runs while it leads |

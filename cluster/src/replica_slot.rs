@@ -82,6 +82,7 @@ impl ReplicaSlot {
                 Ok(engine) => {
                     let options = Options { stored, engine, peer: peer.clone(), memory_bytes };
                     let replica = Replica::open(store, Arc::clone(transport), options).await?;
+                    replica.set_seeds(sources.list());
                     self.replica.store(Some(Arc::clone(&replica)));
                     Box::pin(run_open(&replica, &sources, memory_bytes, stop)).await?
                 }

@@ -33,9 +33,11 @@ impl Contact {
 pub(crate) struct Contacts {
     pub(crate) leader: Option<LeaderId>,
     pub(crate) members: BTreeMap<u64, Contact>,
-    /// It hears no majority, or cannot write. Its followers may still hear it, and would never
-    /// elect another leader, so it sends nothing that extends their promises.
+    /// It hears no majority, cannot write, or gives way. Its followers may still hear it, and would
+    /// never elect another leader, so it sends nothing that extends their promises.
     pub(crate) is_muted: bool,
+    /// It cannot commit, and waits for another leader to be elected.
+    pub(crate) is_giving_way: bool,
 }
 
 impl Contacts {

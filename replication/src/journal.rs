@@ -20,7 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::raft::{blocking, pack, unpack};
-use crate::timing::STALL;
+use crate::timing::{BLOCKED, STALL};
 
 const SHARD: ShardId = ShardId(0);
 /// Writes that share one sync, and their bytes, at most.
@@ -166,6 +166,11 @@ impl Journal {
     /// Whether the disk hangs, or stays full.
     pub(crate) fn is_stalled(&self) -> bool {
         self.writing_for() > STALL
+    }
+
+    /// Whether the present write takes longer than any supported sync.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.writing_for() > BLOCKED
     }
 
     fn writing_for(&self) -> Duration {

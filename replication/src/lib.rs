@@ -7,13 +7,15 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | [`replica`] | opening a replica, its messages, heartbeats, elections and membership, and the trimming of its log |
+//! | [`replica`] | opening a replica, its messages, heartbeats, elections and membership, the trimming of its log, and giving way when it cannot commit |
 //! | [`leadership`] | one term as leader: proposals and the lease |
 //! | `promise`, `contacts` | the two sides of a lease: what a member has promised, and what its leader has heard |
 //! | `timing` | the timeouts, from the measured round trip and sync time |
 //! | `progress` | what a leader sends its followers outside of the log: closed timestamps and horizons |
 //! | [`store`] | a process's replicas on disk |
 //! | `journal`, `log_store` | the shared log, and one replica's part of it |
+//! | `retention` | the entries that are kept for the receivers of snapshots |
+//! | `watched_disk` | for how long an engine has been waiting for its files |
 //! | `machine` | applying entries to the engine |
 //! | `network`, `notices`, `thrift`, `pipelining`, `snapshots` | messages to other replicas; sparing them; overlapping them; sending and receiving snapshots |
 //! | [`rebuild`] | replacing a damaged engine by a snapshot of another copy |
@@ -43,10 +45,12 @@ mod raft;
 pub mod rebuild;
 pub mod recovery;
 pub mod replica;
+mod retention;
 mod snapshots;
 pub mod store;
 mod thrift;
 mod timing;
+mod watched_disk;
 
 pub use journal::Journal;
 pub use leadership::{Deposed, Leadership};
@@ -54,3 +58,4 @@ pub use machine::is_replica;
 pub use raft::Peer;
 pub use replica::Replica;
 pub use store::{ReplicaKey, Store};
+pub use timing::BLOCKED;

@@ -244,6 +244,13 @@ impl LogStore {
         entries.slots.iter().take_while(is_excess).last().map(|slot| slot.id.index)
     }
 
+    /// The size of the entries after an index.
+    pub(crate) fn bytes_after(&self, index: u64) -> usize {
+        let entries = &self.state.lock().entries;
+        let later = entries.slots.iter().rev().take_while(|slot| slot.id.index > index);
+        later.map(|slot| slot.bytes).sum()
+    }
+
     fn hold(&self, state: &State) {
         self.journal
             .hold(&self.key.to_string(), state.entries.slots.front().map(|first| first.position));

@@ -13,7 +13,6 @@ use openraft::type_config::alias;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -60,8 +59,6 @@ pub(crate) struct Machine {
     durable: Mutex<SnapshotMeta>,
     /// Why the next entry waits.
     pub(crate) problem: Mutex<Option<String>>,
-    /// A snapshot is being sent, whose receiver will need the entries after it.
-    pub(crate) is_sending: AtomicBool,
 }
 
 /// What an engine says of the log, by a function that reads its metadata.
@@ -92,7 +89,7 @@ impl Machine {
         open: Option<Arc<Engine>>,
         memory_bytes: usize,
     ) -> Result<Arc<Self>, Report> {
-        let (engine, applied, durable, problem, is_sending) = Default::default();
+        let (engine, applied, durable, problem) = Default::default();
         let machine = Self {
             store,
             stored: Mutex::new(stored),
@@ -101,7 +98,6 @@ impl Machine {
             applied,
             durable,
             problem,
-            is_sending,
         };
         let engine = match open {
             Some(engine) => Some(engine),

@@ -3,6 +3,7 @@
 use openraft::type_config::alias;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
     StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{RaftNetworkFactory, RaftNetworkV2};
+use openraft::{LogIdOptionExt, RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
 use rpc::error::RpcError;
 use rpc::host_api::{ReplicaMessage, Transport};
@@ -33,7 +34,8 @@ use crate::notices::{Announced, without_notices};
 use crate::pipelining::in_order;
 use crate::progress::Progress;
 use crate::raft::{LeaderId, LogId, Peer, SnapshotMeta, Types, Vote, pack, unpack};
-use crate::snapshots;
+use crate::retention::Retention;
+use crate::snapshots::{self, Turn};
 use crate::thrift::Thrift;
 use crate::timing::STALL;
 
@@ -43,6 +45,8 @@ const SILENT_PAUSE: Duration = Duration::from_secs(1);
 /// A message is given up after this long, a round trip, and one second for each so many bytes.
 pub(crate) const ANSWER_WAIT: Duration = Duration::from_secs(2);
 const BYTES_PER_SECOND_MIN: usize = 1 << 20;
+/// Entries get up to this much longer on a link that has proved to be slower.
+const EXTRA_WAIT_MAX: Duration = Duration::from_secs(60);
 
 type Sent<T> = Result<T, RPCError<Types>>;
 
@@ -103,12 +107,27 @@ pub(crate) struct Links {
     /// Where workers have said that they are, for as long as they answer there.
     pub(crate) moved: Mutex<HashMap<WorkerId, String>>,
     pub(crate) contacts: watch::Sender<Contacts>,
+    pub(crate) retention: Mutex<Retention>,
+    /// Raft was asked to purge the entries below this index.
+    pub(crate) given_up: AtomicU64,
+}
+
+/// The time that a message of so many bytes is given beside its round trip.
+pub(crate) fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_secs((bytes / BYTES_PER_SECOND_MIN) as u64)
 }
 
 impl Links {
     pub(crate) fn new(group: GroupId, transport: Arc<dyn Transport>) -> Self {
-        let (addresses, moved, contacts) = Default::default();
-        Self { group, transport, addresses, moved, contacts }
+        let (addresses, moved, contacts, retention, given_up) = Default::default();
+        Self { group, transport, addresses, moved, contacts, retention, given_up }
+    }
+
+    /// Where a member is called.
+    pub(crate) fn address_of(&self, peer: &Peer) -> String {
+        let moved = self.moved.lock().get(&peer.worker).cloned();
+        let listed = || self.addresses.lock().get(&peer.worker).cloned();
+        moved.or_else(listed).unwrap_or_else(|| peer.address.clone())
     }
 
     pub(crate) async fn send<T: DeserializeOwned>(
@@ -118,21 +137,18 @@ impl Links {
         message: &Message,
         wait: Duration,
     ) -> Result<T, Report> {
-        let moved = self.moved.lock().get(&peer.worker).cloned();
-        let host = self.transport.host(
-            moved.as_ref().or(self.addresses.lock().get(&peer.worker)).unwrap_or(&peer.address),
-        )?;
+        let address = self.address_of(peer);
+        let host = self.transport.host(&address)?;
         let body = pack(message);
         let round_trip = self.contacts.borrow().latency(to).round_trip;
-        let wait =
-            wait + round_trip + Duration::from_secs((body.len() / BYTES_PER_SECOND_MIN) as u64);
+        let wait = wait + round_trip + transfer_time(body.len());
         let answer = tokio::time::timeout(
             wait,
             host.deliver(ReplicaMessage { group: self.group, to: ReplicaId(to), body }),
         )
         .await;
-        if moved.is_some() && !matches!(answer, Ok(Ok(_))) {
-            self.moved.lock().remove(&peer.worker);
+        if !matches!(answer, Ok(Ok(_))) {
+            self.moved.lock().retain(|worker, at| *worker != peer.worker || *at != address);
         }
         unpack(&answer.map_err(|_| {
             Report::new(
@@ -158,14 +174,17 @@ pub(crate) struct Link {
     pub(crate) peer: Peer,
     thrift: Arc<Mutex<Thrift>>,
     announced: Arc<Mutex<Announced<Option<LogId>>>>,
+    /// What entries are given beyond the usual time, after earlier ones have needed more.
+    extra_wait: Arc<Mutex<Duration>>,
+    pub(crate) turn: Turn,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, to: u64, peer: &Peer) -> Link {
-        let (thrift, announced) = Default::default();
-        Link { network: self.clone(), to, peer: peer.clone(), thrift, announced }
+        let (thrift, announced, extra_wait, turn) = Default::default();
+        Link { network: self.clone(), to, peer: peer.clone(), thrift, announced, extra_wait, turn }
     }
 }
 
@@ -205,7 +224,20 @@ impl Link {
         }
         // The follower may have to write a vote and a truncation first.
         let disk_time = links.contacts.borrow().latency(self.to).allowing(0, 3);
-        self.call(Message::Append(request), disk_time).await
+        if request.entries.is_empty() {
+            return self.call(Message::Append(request), disk_time).await;
+        }
+        let (sent, extra) = (Instant::now(), *self.extra_wait.lock());
+        let answer = self.call(Message::Append(request), disk_time + extra).await;
+        // Entries that time out while heartbeats are answered would do so again and again.
+        let (took, is_heard) = (sent.elapsed(), !is_silent(&links.contacts.borrow()));
+        *self.extra_wait.lock() = match &answer {
+            Ok(_) => extra.min(2 * took),
+            Err(_) if !is_heard => Duration::ZERO,
+            Err(_) if took >= ANSWER_WAIT + extra => EXTRA_WAIT_MAX.min(2 * took),
+            Err(_) => extra,
+        };
+        answer
     }
 
     async fn append_in_stream(
@@ -214,6 +246,13 @@ impl Link {
     ) -> Sent<StreamAppendResult<Types>> {
         let before = request.prev_log_id;
         let (last, sent) = (request.entries.last().map(|entry| entry.log_id), Instant::now());
+        // Raft postpones a purge while any stream needs an entry, however far that one lags. After
+        // a failure it purges, and sends a snapshot.
+        let given_up = self.network.links.given_up.load(Ordering::Relaxed);
+        if last.is_some() && before.next_index() < given_up {
+            let error = Report::internal("the member lags by more than the log keeps");
+            return Err(RPCError::Unreachable(Unreachable::new(&error)));
+        }
         // Raft sends a notice only of a commit that comes after the request.
         if request.leader_commit < last {
             request.leader_commit =
@@ -288,14 +327,14 @@ impl RaftNetworkV2<Types> for Link {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        _: alias::SnapshotOf<Types, Data>,
+        asked: alias::SnapshotOf<Types, Data>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
-            sent = Box::pin(snapshots::send(self, vote)) => {
+            sent = Box::pin(snapshots::send(self, vote, asked.meta.last_log_id)) => {
                 sent.map_err(|error| Unreachable::new(&error).into())
             }
         }

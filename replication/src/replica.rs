@@ -3,6 +3,7 @@
 mod elections;
 mod heartbeats;
 pub(crate) mod members;
+mod obstacles;
 mod repair;
 
 use std::collections::{HashMap, VecDeque};
@@ -26,6 +27,7 @@ use storage::Engine;
 use tokio_util::sync::CancellationToken;
 
 use self::members::Commits;
+use self::obstacles::Vigil;
 use crate::clock::Instant;
 use crate::leadership::Leadership;
 use crate::log_store::LogStore;
@@ -35,16 +37,16 @@ use crate::progress::{Announced, Progress};
 use crate::promise::Promise;
 use crate::raft::{self, LeaderId, Metrics, Peer, SnapshotMeta, Vote, blocking, pack, unpack};
 use crate::rebuild::Outgoing;
+use crate::retention::Kept;
 use crate::snapshots::Incoming;
 use crate::store::{ReplicaKey, Store, Stored};
-use crate::timing::{PROMISE_MAX, PROMISE_MIN};
+use crate::timing::PROMISE_MAX;
 
 /// Between syncs of the engine, after each of which the log is trimmed.
 const TRIM: Duration = Duration::from_secs(1);
-/// A replica keeps entries of so many engine segments for a follower that lags, and that many times
-/// more while it sends a snapshot.
+/// A replica keeps entries of so many engine segments for a follower that lags, and
+/// [more](crate::retention) for the receiver of a snapshot.
 const KEPT_SEGMENTS: u64 = 4;
-const SENDING_FACTOR: u64 = 16;
 /// A follower keeps entries for this many rounds of trimming: it may be elected, and another may
 /// lag a little.
 const FOLLOWER_ROUNDS: usize = 10;
@@ -87,6 +89,9 @@ pub struct Replica {
     announcements: AtomicU64,
     next_progress: Mutex<Option<Message>>,
     commits: Mutex<Commits>,
+    vigil: Mutex<Vigil>,
+    /// Where members may be, beside the addresses that the membership has.
+    seeds: Mutex<Vec<String>>,
     /// Held by the task of a [`Leadership`], so that no proposal of one term comes after the first
     /// entry of the next.
     proposing: Arc<tokio::sync::Mutex<()>>,
@@ -161,6 +166,8 @@ impl Replica {
             promise: Promise::new(vote, if is_free { opened } else { opened + PROMISE_MAX }).into(),
             heard: tokio::sync::Notify::new(),
             resigned: Mutex::default(),
+            vigil: Mutex::default(),
+            seeds: Mutex::default(),
             next_progress: Mutex::default(),
             outgoing: tokio::sync::Mutex::default(),
             is_leaving,
@@ -324,12 +331,7 @@ impl Replica {
                 }
                 pack(&())
             }
-            Message::MayLead => pack(
-                &(!self.is_leaving.load(Ordering::SeqCst)
-                    && self.opened.elapsed() >= PROMISE_MIN
-                    && self.damage().is_none()
-                    && self.problem().is_none()),
-            ),
+            Message::MayLead => pack(&self.may_lead()),
             Message::Moved(id, peer) => pack(&self.note_moved(id, peer).await),
             // In a task: the files must not change hands while work on them goes on for a caller
             // that has gone.
@@ -399,6 +401,8 @@ impl Replica {
                 if durable.len() > FOLLOWER_ROUNDS { durable.pop_front().flatten() } else { None };
             self.trim(long_ago).await?;
             self.drop_idle_export();
+            // A follower must know of its obstacles before it is asked.
+            _ = self.obstacle();
             self.announce_address().await;
         }
     }
@@ -416,24 +420,34 @@ impl Replica {
             .replication
             .as_ref()
             .map(|members| members.values().map(LogIdOptionExt::index).min().flatten());
-        let factor =
-            if self.machine.is_sending.load(Ordering::Relaxed) { SENDING_FACTOR } else { 1 };
-        let kept = engine.segment_bytes() * KEPT_SEGMENTS * factor;
-        // A few old entries of an idle group must not keep the journal's segments either.
-        let oldest =
-            LogPosition(self.machine.store.journal().engine().log_end().0.saturating_sub(4 * kept));
-        let up_to = matched
-            .unwrap_or(long_ago)
-            .max(self.log.excess(usize::try_from(kept).unwrap_or(usize::MAX), oldest));
+        let usual_bytes = engine.segment_bytes() * KEPT_SEGMENTS;
+        let kept = self.links.retention.lock().review(
+            usual_bytes,
+            |id| now.replication.as_ref()?.get(&id)?.index(),
+            |index| self.log.bytes_after(index) as u64,
+        );
+        let mut up_to = matched.unwrap_or(long_ago).max(self.excess(usual_bytes));
+        if let Some(Kept { after, bytes_max }) = kept {
+            up_to = up_to.min(Some(after)).max(self.excess(bytes_max));
+        }
         if let Some(up_to) =
             up_to.min(now.snapshot.index()).filter(|up_to| Some(*up_to) > now.purged.index())
         {
             self.raft.trigger().purge_log(up_to).await.map_err(failure)?;
+            self.links.given_up.fetch_max(up_to + 1, Ordering::Relaxed);
         }
         if now.snapshot < now.last_applied {
             self.raft.trigger().snapshot().await.map_err(failure)?;
         }
         Ok(())
+    }
+
+    /// The last of the entries that must go if the log is to have so many bytes.
+    fn excess(&self, bytes: u64) -> Option<u64> {
+        // A few old entries of an idle group must not keep the journal's segments either.
+        let end = self.machine.store.journal().engine().log_end();
+        let oldest = LogPosition(end.0.saturating_sub(4 * bytes));
+        self.log.excess(usize::try_from(bytes).unwrap_or(usize::MAX), oldest)
     }
 
     /// Stops it. With `checkpoint` its engine is closed so that the next opening has nothing to

@@ -4,21 +4,26 @@
 //! The snapshot is taken when it is sent, so it may be newer than Raft has asked for; the entries
 //! that the receiver then gets twice are ignored. A process sends one snapshot at a time, at
 //! [`BYTES_PER_SECOND`] at most.
+//!
+//! Raft goes on from the snapshot that it has asked for, whichever is sent. The entries after that
+//! one may be purged during the wait for the turn. So an attempt that finds it outdated fails, and
+//! keeps its turn for the next, which asks for the newest.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Report;
 use openraft::raft::SnapshotResponse;
+use parking_lot::Mutex;
 use rpc::identity::RunId;
 use storage::{Export, Import};
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
 use crate::machine::position;
 use crate::network::{Link, Message};
-use crate::raft::{Types, Vote, blocking};
+use crate::raft::{LogId, Types, Vote, blocking};
 use crate::store::{Store, Stored};
 
 /// What repair may take of disks and network.
@@ -29,26 +34,51 @@ pub(crate) const PROBE_WAIT: Duration = Duration::from_secs(2);
 pub(crate) const WRITE_WAIT: Duration = Duration::from_secs(60);
 /// After a failure on either disk, which the next attempt is likely to meet again.
 const FAILURE_PAUSE: Duration = Duration::from_secs(2);
+/// How long a [`Turn`] is kept for Raft's next attempt.
+const TURN_KEPT: Duration = Duration::from_secs(5);
 
-/// Sets a flag until it is dropped.
-struct Raised<'a>(&'a AtomicBool);
+/// The process's turn to send a snapshot, between two attempts of one link.
+pub(crate) type Turn = Arc<Mutex<Option<OwnedMutexGuard<()>>>>;
 
-impl Drop for Raised<'_> {
+/// Has the entries after a snapshot [kept](crate::retention), and notes the end of the transfer
+/// when it is dropped.
+struct Sending<'a> {
+    link: &'a Link,
+    is_installed: bool,
+}
+
+impl Drop for Sending<'_> {
     fn drop(&mut self) {
-        self.0.store(false, Ordering::Relaxed);
+        self.link.network.links.retention.lock().end(self.link.to, self.is_installed);
     }
 }
 
-pub(crate) async fn send(link: &Link, vote: Vote) -> Result<SnapshotResponse<Types>, Report> {
+/// Sends a snapshot in place of the one that ends at `asked`.
+pub(crate) async fn send(
+    link: &Link,
+    vote: Vote,
+    asked: Option<LogId>,
+) -> Result<SnapshotResponse<Types>, Report> {
+    let machine = &link.network.machine;
+    let kept = link.turn.lock().take();
     // No checkpoint is run for a replica that is not there.
     link.send::<bool>(Message::MayLead, PROBE_WAIT).await?;
-    let machine = &link.network.machine;
-    let sent = {
-        let _turn = machine.store.sending.lock().await;
-        machine.is_sending.store(true, Ordering::Relaxed);
-        let _sending = Raised(&machine.is_sending);
-        transfer(link, vote).await
+    let turn = match kept {
+        Some(turn) => turn,
+        None => {
+            let turn = Arc::clone(&machine.store.sending).lock_owned().await;
+            if asked < machine.durable() {
+                keep_turn(link, turn);
+                return Err(Report::internal("a newer snapshot is to be sent"));
+            }
+            turn
+        }
     };
+    link.network.links.retention.lock().begin(link.to, asked.map_or(0, |id| id.index));
+    let mut sending = Sending { link, is_installed: false };
+    let sent = transfer(link, vote).await;
+    sending.is_installed = sent.is_ok();
+    drop((sending, turn));
     if let Err(error) = &sent {
         tracing::warn!(
             replica = %machine.key(),
@@ -59,6 +89,15 @@ pub(crate) async fn send(link: &Link, vote: Vote) -> Result<SnapshotResponse<Typ
         tokio::time::sleep(FAILURE_PAUSE).await;
     }
     sent
+}
+
+fn keep_turn(link: &Link, turn: OwnedMutexGuard<()>) {
+    *link.turn.lock() = Some(turn);
+    let kept = Arc::downgrade(&link.turn);
+    common::tasks::spawn("snapshot_turn", async move {
+        tokio::time::sleep(TURN_KEPT).await;
+        drop(kept.upgrade().and_then(|turn| turn.lock().take()));
+    });
 }
 
 async fn transfer(link: &Link, vote: Vote) -> Result<SnapshotResponse<Types>, Report> {
@@ -75,6 +114,7 @@ async fn transfer(link: &Link, vote: Vote) -> Result<SnapshotResponse<Types>, Re
             blocking(move || export.next_chunk().map(|chunk| (export, chunk))).await?;
         let Some(bytes) = chunk else { break };
         sent += bytes.len();
+        link.network.links.retention.lock().note_sent(link.to, bytes.len());
         link.send::<()>(Message::Chunk { transfer, number, bytes }, WRITE_WAIT).await?;
         pace(began, sent).await;
     }

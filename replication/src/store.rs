@@ -11,11 +11,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use common::error::{Report, SqlError};
 use common::ids::{GroupId, LogPosition};
 use parking_lot::Mutex;
+use rpc::host_api::Obstacle;
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 use storage::{Engine, EngineOptions, StorageError};
@@ -24,6 +26,7 @@ use crate::journal::{Journal, put};
 use crate::log_store::{self, Entries, LogStore};
 pub use crate::raft::ReplicaKey;
 use crate::raft::blocking;
+use crate::watched_disk::{Activity, Watched};
 
 /// The directories in a data directory.
 pub const JOURNAL: &str = "journal";
@@ -66,9 +69,21 @@ pub struct Store {
     /// Each replica's part of the journal.
     logs: Mutex<BTreeMap<ReplicaKey, LogStore>>,
     /// Held while a snapshot is sent, so that they go one at a time.
-    pub(crate) sending: tokio::sync::Mutex<()>,
+    pub(crate) sending: Arc<tokio::sync::Mutex<()>>,
     /// Held while a copy is scrubbed, likewise.
     pub(crate) scrubbing: tokio::sync::Mutex<()>,
+    /// Of the open engines, by their directories.
+    activities: Mutex<BTreeMap<PathBuf, Weak<Activity>>>,
+    isolation: Mutex<Isolation>,
+}
+
+/// What the network denies this process, whichever group it leads.
+#[derive(Debug, Default)]
+pub struct Isolation {
+    /// The catalog does not answer it.
+    pub lacks_catalog: bool,
+    /// Why the other nodes cannot call it.
+    pub not_callable: Option<String>,
 }
 
 impl Store {
@@ -87,8 +102,10 @@ impl Store {
             template,
             journal,
             logs: Mutex::default(),
-            sending: tokio::sync::Mutex::default(),
+            sending: Arc::default(),
             scrubbing: tokio::sync::Mutex::default(),
+            activities: Mutex::default(),
+            isolation: Mutex::default(),
         };
         let stored = store.replicas()?;
         for Stored { key, .. } in &stored {
@@ -175,12 +192,38 @@ impl Store {
     ) -> Result<Arc<Engine>, Report> {
         let memory_bytes =
             if group == GroupId::CATALOG { SMALL_MEMORY_BYTES } else { memory_bytes };
-        let options = EngineOptions { dir, shards, ..self.template.clone() }.within(memory_bytes);
-        let engine = blocking(move || Engine::open(options)).await?;
+        let activity = Arc::<Activity>::default();
+        let (inner, watched) = (Arc::clone(self.disk()), Arc::downgrade(&activity));
+        let disk: Arc<dyn Disk> = Arc::new(Watched { inner, activity });
+        let options = EngineOptions { dir: dir.clone(), shards, disk, ..self.template.clone() };
+        let engine = blocking(move || Engine::open(options.within(memory_bytes))).await?;
+        let mut activities = self.activities.lock();
+        activities.retain(|_, activity| activity.strong_count() > 0);
+        activities.insert(dir, watched);
         if group == GroupId::CATALOG {
             engine.hold_log(LogPosition(u64::MAX));
         }
         Ok(engine)
+    }
+
+    /// For how long a read, and a write, of a replica's files have been running.
+    pub(crate) fn longest_calls(&self, stored: Stored) -> (Duration, Duration) {
+        let (path, now) = (stored.path(self.root()), tokio::time::Instant::now());
+        let activity = path.and_then(|path| self.activities.lock().get(&path)?.upgrade());
+        activity.map(|it| (it.reads.longest(now), it.writes.longest(now))).unwrap_or_default()
+    }
+
+    /// Notes what the host has found out about the network.
+    pub fn note_isolation(&self, note: impl FnOnce(&mut Isolation)) {
+        note(&mut self.isolation.lock());
+    }
+
+    /// What that means for a leader of a group. The catalog's own leader needs no other.
+    pub(crate) fn isolation(&self, group: GroupId) -> Option<Obstacle> {
+        let isolation = self.isolation.lock();
+        let lacks_catalog = isolation.lacks_catalog && group != GroupId::CATALOG;
+        let not_callable = isolation.not_callable.clone().map(Obstacle::NotCallable);
+        not_callable.or(lacks_catalog.then_some(Obstacle::NoCatalog))
     }
 
     pub(crate) fn set_memory(&self, engine: &Engine, bytes: usize) {

@@ -16,6 +16,8 @@ pub(crate) const PROMISE_MIN: Duration = Duration::from_millis(320);
 pub(crate) const PROMISE_MAX: Duration = Duration::from_millis(800);
 /// A replica whose journal has been at one write for this long neither leads nor supports a leader.
 pub(crate) const STALL: Duration = Duration::from_secs(5);
+/// What commits have been waiting for this long is an [obstacle](rpc::host_api::Obstacle).
+pub const BLOCKED: Duration = Duration::from_secs(2);
 /// Measurements are capped at these, which leave a margin above the supported 300 ms and 1 s.
 pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
 pub(crate) const SYNC_MAX: Duration = Duration::from_millis(1_500);

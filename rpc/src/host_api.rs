@@ -12,17 +12,21 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use common::ids::{GroupId, ReplicaId, Timestamp, WorkerId};
+use common::sqlstate::SqlState;
 use serde::{Deserialize, Serialize};
 
 use crate::calls::{CatalogCall, CatalogReply, WorkerCall, WorkerReply};
 use crate::catalog_api::UpdateStream;
 use crate::coordinator_api::RemoteCoordinator;
 use crate::error::RpcError;
-use crate::identity::CatalogPosition;
+use crate::identity::{CatalogPosition, RunId};
 use crate::worker_api::{Answer, BatchStream, FragmentRequest};
 
 /// How long a replica waits to become the leader before it answers [`HostApi::await_leader`].
 pub const LEADER_POLL: Duration = Duration::from_millis(200);
+
+/// The code of a [`PeerCall::CallBack`] that has not reached its caller.
+pub const NOT_CALLED_BACK: SqlState = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
 
 /// A copy of a group, and the worker that holds it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -65,6 +69,9 @@ pub struct LeaderReply {
     pub is_leader: bool,
     /// For the catalog: the addresses of its replicas, as far as the host knows them.
     pub catalog_addresses: Vec<String>,
+    /// Who answers: a node may have come to the address of another. Since protocol 17.
+    #[serde(default)]
+    pub worker: Option<WorkerId>,
 }
 
 /// A message between two replicas of a group. `replication` owns the form of its body.
@@ -92,6 +99,24 @@ pub struct ReplicaStatus {
     /// What is damaged in its copy, until that is rebuilt.
     #[serde(default)]
     pub damage: Option<String>,
+    /// Since protocol 17.
+    #[serde(default)]
+    pub obstacle: Option<Obstacle>,
+}
+
+/// Why a replica cannot commit, or could not as its group's leader.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
+pub enum Obstacle {
+    #[error("a write to its node's journal hangs")]
+    Journal,
+    #[error("a read or write of its files hangs")]
+    Files,
+    #[error("its entries are not committed, although a majority answers")]
+    Entries,
+    #[error("its node gets no timestamps from the catalog")]
+    NoCatalog,
+    #[error("other nodes cannot call its node: {0}")]
+    NotCallable(String),
 }
 
 /// The snapshots that a replica can serve without its leader.
@@ -135,6 +160,11 @@ pub enum PeerCall {
     Rumours,
     /// To a group's leader: lets the followers serve this snapshot as soon as they can.
     Close { group: GroupId, at: Timestamp },
+    /// Asks the host to make the call [`Self::Identify`] at the address that the caller advertises.
+    /// It fails with [`NOT_CALLED_BACK`] unless that succeeds in time. Since protocol 17.
+    CallBack { address: String, run: RunId, wait_ms: u64 },
+    /// Succeeds only at the process that has chosen that id. Since protocol 17.
+    Identify(RunId),
 }
 
 /// What gossip says of a node that is alive.

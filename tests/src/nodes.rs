@@ -225,6 +225,12 @@ impl Nodes {
         self.members[at].rpc = format!("{}.{}:{RPC_PORT}", self.subnet, at + 101);
     }
 
+    /// Gives each of two processes that are down the address of the other.
+    pub fn swap_addresses(&mut self, first: usize, second: usize) {
+        let address = self.members[first].rpc.clone();
+        self.members[first].rpc = std::mem::replace(&mut self.members[second].rpc, address);
+    }
+
     /// Where a process takes the calls of other nodes.
     pub fn rpc_address(&self, at: usize) -> &str {
         &self.members[at].rpc

@@ -1,6 +1,7 @@
 //! The calls that a host answers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -78,6 +79,7 @@ impl Host {
                 Vec::new()
             },
             damage: slot.damage(),
+            obstacle: replica.and_then(|replica| replica.obstacle()),
             problem: replica
                 .map_or_else(|| self.store().journal().problem(), |replica| replica.problem()),
         }
@@ -113,6 +115,7 @@ impl HostApi for Host {
             };
             return Ok(LeaderReply {
                 is_leader: slot.leader_slot.await_serving().await,
+                worker: self.id(),
                 ..LeaderReply::default()
             });
         }
@@ -120,13 +123,18 @@ impl HostApi for Host {
             Some(slot) => slot.leader_slot.await_serving().await,
             None => false,
         };
-        let known = self
-            .context()
-            .filter(|_| !is_leader)
-            .map(|context| context.view.route.0.addresses())
-            .unwrap_or_default();
+        // Until it has joined, only its own copy may have heard where the others have gone.
+        let known = match self.context() {
+            _ if is_leader => Vec::new(),
+            Some(context) => context.view.route.0.addresses(),
+            None => {
+                let replica = self.catalog.load().as_ref().and_then(|slot| slot.replica.get());
+                replica.map(|replica| replica.moved_members()).unwrap_or_default()
+            }
+        };
         Ok(LeaderReply {
             is_leader,
+            worker: self.id(),
             catalog_addresses: known
                 .into_iter()
                 .filter(|address| address != super::OWN_ADDRESS)
@@ -151,7 +159,14 @@ impl HostApi for Host {
 
     async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>> {
         match call {
-            PeerCall::Gossip(message) => _ = self.gossip.get().map(|inbox| inbox.try_send(message)),
+            PeerCall::Gossip(message) => {
+                self.reachability.note_call();
+                _ = self.gossip.get().map(|inbox| inbox.try_send(message));
+            }
+            PeerCall::CallBack { address, run, wait_ms } => {
+                self.call_back(&address, run, Duration::from_millis(wait_ms)).await?;
+            }
+            PeerCall::Identify(run) => self.reachability.identify(run)?,
             PeerCall::Rumours => {
                 return Ok(self
                     .context()
@@ -168,6 +183,7 @@ impl HostApi for Host {
     }
 
     async fn deliver(&self, ReplicaMessage { group, to, body }: ReplicaMessage) -> Answer<Bytes> {
+        self.reachability.note_call();
         let replica = match group {
             GroupId::CATALOG => self.catalog.load().as_ref().and_then(|slot| slot.replica.get()),
             _ => self.groups.load().get(&group).and_then(|slot| slot.replica.get()),

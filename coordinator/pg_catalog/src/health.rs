@@ -11,7 +11,7 @@ use changes::slots::lag_of_slots;
 use common::ids::{GroupId, WorkerId};
 use partition::replicas::copies;
 use rpc::error::Named;
-use rpc::host_api::{MemberStatus, Replica, ReplicaStatus, Rumour};
+use rpc::host_api::{MemberStatus, Obstacle, Replica, ReplicaStatus, Rumour};
 use rpc::maintenance_api::GraphPhase;
 use rpc::statistics::{EXPIRY_PROTOCOL, StatisticsCall};
 use tokio::time::Instant;
@@ -48,6 +48,7 @@ pub(crate) enum Kind {
     RetiringCopy,
     Disk,
     DamagedCopy,
+    CannotCommit,
     TooFewNodes,
     NoAddress,
     Uneven,
@@ -100,10 +101,7 @@ impl Kind {
                 "Wait while the copy is built. It needs a node that is up and has no copy of the \
                  group.",
             ),
-            Self::LaggingCopy => (
-                "lagging_copy",
-                "Wait while it catches up. If it lasts, check the node's disk and network.",
-            ),
+            Self::LaggingCopy => ("lagging_copy", "If it lasts, check the node's disk and link."),
             Self::UnreachableCopy => (
                 "unreachable_copy",
                 "Check the network between this node and the group's leader, and the node's log.",
@@ -115,6 +113,7 @@ impl Kind {
                 "Wait while it is rebuilt from an intact copy, and check the node's disk. If there \
                  is none, restore a backup.",
             ),
+            Self::CannotCommit => ("cannot_commit", "Check the node's disk and network."),
             Self::TooFewNodes => ("too_few_nodes", "Add nodes, or lower partita.replicas."),
             Self::NoAddress => (
                 "no_address",
@@ -147,7 +146,7 @@ pub(crate) enum Condition {
     /// It has no data yet, or is no member yet.
     Copying,
     Unreachable,
-    /// It cannot write to its disk, or its copy is damaged.
+    /// It cannot write to its disk or cannot commit, or its copy is damaged.
     Failing,
     Retiring,
     /// It answers, but there is no leader to compare it with.
@@ -164,6 +163,7 @@ impl Condition {
             {
                 Self::Failing
             }
+            _ if status.and_then(|status| obstacle(survey, status)).is_some() => Self::Failing,
             _ if group.retiring.contains(&replica) => Self::Retiring,
             _ if status.is_none_or(|status| !status.has_data) => Self::Copying,
             _ if survey.leader(group).is_none() => Self::Leaderless,
@@ -185,6 +185,14 @@ impl Condition {
             Self::Leaderless => "leaderless",
         }
     }
+}
+
+/// Why a replica cannot commit. That no node gets timestamps from a catalog without a leader is
+/// that group's problem.
+fn obstacle<'a>(survey: &Survey, status: &'a ReplicaStatus) -> Option<&'a Obstacle> {
+    let is_catalog_led =
+        || survey.state.group(GroupId::CATALOG).is_none_or(|it| survey.leader(it).is_some());
+    status.obstacle.as_ref().filter(|it| **it != Obstacle::NoCatalog || is_catalog_led())
 }
 
 /// A replica as its group's leader sees it.
@@ -482,7 +490,10 @@ fn of_replica(survey: &Survey, group: &Group, replica: Replica) -> Option<Proble
             ReplicaStatus { problem: Some(problem), .. } => {
                 (Kind::Disk, format!("cannot be written: {problem}"))
             }
-            status => (Kind::DamagedCopy, format!("is damaged: {}", status.damage.as_ref()?)),
+            ReplicaStatus { damage: Some(damage), .. } => {
+                (Kind::DamagedCopy, format!("is damaged: {damage}"))
+            }
+            status => (Kind::CannotCommit, format!("cannot commit: {}", obstacle(survey, status)?)),
         },
         Condition::Unreachable => (Kind::UnreachableCopy, "cannot be reached".to_owned()),
         Condition::Retiring => (Kind::RetiringCopy, "is not wanted any more".to_owned()),

@@ -108,6 +108,7 @@ fn single_copies(state: &CatalogState, worker: WorkerId) -> Vec<ReplicaStatus> {
             is_leader: true,
             has_data: true,
             damage: None,
+            obstacle: None,
             closed: None,
             members,
             problem: None,

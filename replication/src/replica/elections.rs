@@ -30,6 +30,9 @@ use crate::timing::{PROMISE_MIN, STALL, SYNC_MAX, campaign_delay};
 
 /// A replica with a damaged copy campaigns this much later, so that an intact one wins if it can.
 const DAMAGED_DELAY: Duration = Duration::from_secs(1);
+/// The same for one that may not be able to commit. All may be, so this is only a little more than
+/// the random delay.
+const UNFIT_DELAY: Duration = Duration::from_millis(300);
 /// Between looks of a successor for the last entries of its leader.
 const CATCH_UP_POLL: Duration = Duration::from_millis(5);
 
@@ -48,7 +51,11 @@ impl Replica {
             };
             let acting = async {
                 let Some(leader) = role else { return self.campaign().await };
-                self.send_heartbeats(leader).await;
+                tokio::select! {
+                    biased;
+                    () = self.send_heartbeats(leader) => {}
+                    never = self.give_way_when_blocked() => match never {},
+                }
                 self.links.contacts.send_replace(Contacts::default());
                 std::future::pending().await
             };
@@ -75,7 +82,11 @@ impl Replica {
     async fn campaign(self: &Arc<Self>) -> Infallible {
         let mut polls = FuturesUnordered::new();
         loop {
-            let handicap = self.damage().map_or(Duration::ZERO, |_| DAMAGED_DELAY);
+            let handicap = match self.damage() {
+                Some(_) => DAMAGED_DELAY,
+                None if self.is_fit() => Duration::ZERO,
+                None => UNFIT_DELAY,
+            };
             let delay = campaign_delay() + handicap;
             let mut due = std::pin::pin!(async move {
                 let mut since = Instant::now();

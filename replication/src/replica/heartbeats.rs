@@ -70,14 +70,14 @@ impl Replica {
 
     fn count_heartbeat(&self, membership: &Membership) {
         let is_stalled = self.machine.store.journal().is_stalled();
-        self.links.contacts.send_modify(|Contacts { members, is_muted, .. }| {
+        self.links.contacts.send_modify(|Contacts { members, is_muted, is_giving_way, .. }| {
             members.retain(|id, _| membership.get_node(id).is_some());
             for (id, _) in membership.nodes() {
                 let contact = members.entry(*id).or_default();
                 contact.unanswered = contact.unanswered.saturating_add(1);
             }
             let answers = |id| members.get(&id).is_some_and(|it| !it.is_silent());
-            *is_muted = is_stalled || !is_majority(membership, answers);
+            *is_muted = is_stalled || *is_giving_way || !is_majority(membership, answers);
         });
     }
 

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::{Replica, failure};
 use crate::network::Message;
 use crate::raft::{Membership, Metrics, Peer};
+use crate::rebuild::ANY_REPLICA;
 
 /// How long a member may take to say whether it would lead, and then to win its election, beside
 /// the time of the network and the disks.
@@ -165,20 +166,36 @@ impl Replica {
         (!unwanted.is_empty()).then_some(ChangeMembers::RemoveNodes(unwanted))
     }
 
-    /// Sends its address to the others while the membership has another one.
+    /// Gives it addresses at which members may be, for the case that they have all moved.
+    pub fn set_seeds(&self, seeds: Vec<String>) {
+        *self.seeds.lock() = seeds;
+    }
+
+    /// The addresses at which members have said that they are now.
+    pub fn moved_members(&self) -> Vec<String> {
+        let moved = self.links.moved.lock();
+        BTreeSet::from_iter(moved.values().cloned()).into_iter().collect()
+    }
+
+    /// Sends its address to the others while the membership has another one. They may have moved
+    /// too, even to each other's addresses, so it goes to whichever replica is at a known one.
     pub(super) async fn announce_address(&self) {
         let (membership, own) =
             (self.metrics(|now| Arc::clone(&now.membership_config)), self.key.id.0);
-        if membership.membership().get_node(&own).is_some_and(|known| *known != self.peer) {
-            let message = &Message::Moved(own, self.peer.clone());
-            let others = membership.nodes().filter(|(id, _)| **id != own);
-            futures::future::join_all(
-                others.map(|(id, peer)| {
-                    self.links.send::<bool>(*id, peer, message, 2 * HANDOVER_WAIT)
-                }),
-            )
-            .await;
+        if membership.membership().get_node(&own).is_none_or(|known| *known == self.peer) {
+            return;
         }
+        let mut addresses = BTreeSet::from_iter(self.seeds.lock().iter().cloned());
+        for (_, peer) in membership.nodes() {
+            addresses.extend([peer.address.clone(), self.links.address_of(peer)]);
+        }
+        addresses.remove(&self.peer.address);
+        let message = &Message::Moved(own, self.peer.clone());
+        let announce = |address| async move {
+            let anyone = Peer { address, ..Peer::default() };
+            self.links.send::<bool>(ANY_REPLICA.0, &anyone, message, 2 * HANDOVER_WAIT).await
+        };
+        futures::future::join_all(addresses.into_iter().map(announce)).await;
     }
 
     /// Takes a member's new address, and answers so, if it does not answer at the known one. A copy
@@ -190,6 +207,9 @@ impl Replica {
         else {
             return false;
         };
+        if id == self.key.id.0 {
+            return false;
+        }
         let is_gone =
             self.links.send::<bool>(id, &known, &Message::MayLead, HANDOVER_WAIT).await.is_err();
         self.links.moved.lock().extend(is_gone.then_some((peer.worker, peer.address)));

@@ -1,6 +1,7 @@
 //! The route to the catalog's leader.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use common::error::Report;
@@ -62,6 +63,16 @@ impl CatalogRoute {
             &self.seeds,
             is_replicated,
         );
+    }
+
+    /// Where the catalog's leader was last.
+    pub fn leader_address(&self) -> Option<String> {
+        Some(self.path.leaders.leader()?.member.address.clone())
+    }
+
+    /// The time since the beginning of the last call that the catalog has carried out.
+    pub fn silence(&self) -> Duration {
+        self.path.leaders.confirmed.lock().map_or(Duration::ZERO, |began| began.elapsed())
     }
 
     /// Where the catalog is looked for.

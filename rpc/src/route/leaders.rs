@@ -64,9 +64,15 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// Whether both are the same node.
+    /// Whether both are the same node. Two may be listed at one address until both have registered.
     pub(super) fn is(&self, other: &Self) -> bool {
-        self.member.address == other.member.address
+        self.member.address == other.member.address && self.member.worker == other.member.worker
+    }
+
+    /// Whether it is the worker that has answered at its address, as far as both are known.
+    fn is_worker(&self, answering: Option<WorkerId>) -> bool {
+        let listed = self.member.worker;
+        listed == WorkerId::default() || answering.is_none_or(|worker| worker == listed)
     }
 }
 
@@ -319,7 +325,7 @@ impl Leaders {
         {
             let is_first = std::mem::take(&mut is_silent[at]);
             match reply {
-                Ok(reply) if reply.is_leader => {
+                Ok(reply) if reply.is_leader && asked[at].is_worker(reply.worker) => {
                     *self.answer_time.lock() = sent.elapsed();
                     return Found { leader: Some(Arc::clone(&asked[at])), ..found };
                 }

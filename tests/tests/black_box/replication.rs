@@ -10,6 +10,7 @@ mod fixtures;
 mod groups;
 mod growth;
 mod handover_kills;
+mod hindrances;
 mod hot_spots;
 pub(crate) mod key_changes;
 mod layouts;

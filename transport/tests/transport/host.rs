@@ -114,6 +114,7 @@ impl HostApi for FakeHost {
             is_leader: true,
             has_data: true,
             damage: None,
+            obstacle: None,
             closed: None,
             members: Vec::new(),
             problem: None,

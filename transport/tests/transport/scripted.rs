@@ -187,7 +187,8 @@ impl HostApi for ScriptedHost {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         let known = if group == GroupId::CATALOG { "abc" } else { "" };
-        Ok(LeaderReply { is_leader, catalog_addresses: known.chars().map(String::from).collect() })
+        let catalog_addresses = known.chars().map(String::from).collect();
+        Ok(LeaderReply { is_leader, catalog_addresses, worker: None })
     }
 
     async fn replicas(&self, _: WorkerId) -> Answer<Vec<ReplicaStatus>> {
