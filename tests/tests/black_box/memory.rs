@@ -241,7 +241,7 @@ fn sorts_and_groups_spill() {
 #[test]
 fn with_queries_that_run_once_spill() {
     let wide = "id, repeat(v, 10000) AS w, random() AS r";
-    let twice = "SELECT count(*), sum(octet_length(b.w)) FROM x a JOIN x b USING (id, r)";
+    let twice = "SELECT count(*), sum(octet_length(w)) FROM x WHERE r <= (SELECT max(r) FROM x)";
     let delete = "DELETE FROM hit WHERE id IN (SELECT -id FROM x)";
     with_one_process(|watched| {
         for with in [
