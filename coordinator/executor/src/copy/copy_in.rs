@@ -155,13 +155,12 @@ fn compile(
     let names: Vec<&str> = fields.iter().map(|(name, _)| name.as_str()).collect();
     let all_columns: Vec<&str> =
         table.relation.columns.iter().map(|column| column.name.as_str()).collect();
-    let client_encoding = session.settings.client_encoding();
     let shape = CopyShape {
         relation: &table.relation.name,
         columns: &names,
         all_columns: &all_columns,
         is_from: true,
-        client_encoding,
+        client_encoding: session.settings.client_encoding(),
     };
 
     let mut options = copy_options(&copy.options, &shape)?;
