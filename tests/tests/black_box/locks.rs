@@ -534,7 +534,7 @@ fn a_statement_that_has_moved_a_cursor_does_not_run_again() {
     run(&mut reader, "begin");
     run(&mut reader, "declare c cursor for select generate_series(1, 10)");
     let update = std::thread::spawn(move || {
-        code(&reader.execute("update t set v = v + fetched() where id < 4"))
+        code(&reader.execute("update t set v = v + 1 where id < 4 and fetched() > 0"))
     });
     until_waiting(&mut connect(partita.address()), 1);
     run(&mut holder, "commit");
