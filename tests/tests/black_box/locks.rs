@@ -334,6 +334,17 @@ fn a_client_that_vanishes_lets_go() {
 /// Advisory locks exclude across coordinators, take part in deadlocks, and go when their
 /// coordinator dies.
 #[test]
+fn the_release_of_many_advisory_locks_ends_no_other_holder() {
+    let (_directory, partita) = start(1);
+    let [mut holder, mut other] = [(); 2].map(|()| connect(partita.address()));
+    run(&mut holder, "select pg_advisory_lock(0)");
+    other.set_limit(Duration::from_secs(300));
+    run(&mut other, "select count(pg_advisory_xact_lock(g)) from generate_series(1, 90000) g");
+    assert_eq!(holder.value("select pg_try_advisory_lock(90000)").unwrap().as_deref(), Some("t"));
+    assert_eq!(other.value("select pg_try_advisory_lock(0)").unwrap().as_deref(), Some("f"));
+}
+
+#[test]
 fn advisory_locks_exclude_across_coordinators() {
     let directory = tempfile::Builder::new().prefix("partita-locks-").tempdir().unwrap();
     let mut cluster = Cluster::start(directory.path(), 3).unwrap();

@@ -86,12 +86,9 @@ impl Core {
                 Some(locked) => locked.keys.keys().copied().collect(),
                 None => continue,
             };
-            for key in keys {
-                let keep = wanted.get(&(session, key)).copied();
-                if keep != Some(LockMode::Exclusive) {
-                    self.advisory_unlock(session, key, keep, serial);
-                }
-            }
+            let kept = keys.into_iter().map(|key| (key, wanted.get(&(session, key)).copied()));
+            let reduced = kept.filter(|(_, keep)| *keep != Some(LockMode::Exclusive));
+            self.reduce_advisory(session, reduced.collect(), serial);
         }
     }
 
@@ -186,21 +183,36 @@ impl Core {
         keep: Option<LockMode>,
         serial: u64,
     ) {
+        self.reduce_advisory(session, vec![(key, keep)], serial);
+    }
+
+    /// The same for many keys, each with the mode that stays. A report may release a whole
+    /// transaction's locks, and all sessions of its coordinator depend on its answer.
+    fn reduce_advisory(
+        &self,
+        session: i32,
+        mut keys: Vec<(AdvisoryKey, Option<LockMode>)>,
+        serial: u64,
+    ) {
         let mut all = self.advisory.sessions.lock();
         let Some(locked) = all.get_mut(&session) else { return };
-        if locked.keys.get(&key).is_none_or(|latest| *latest > serial) {
+        keys.retain(|(key, _)| locked.keys.get(key).is_some_and(|latest| *latest <= serial));
+        if keys.is_empty() {
             return;
         }
-        if keep.is_none() {
+        let gone = keys.iter().filter(|(_, keep)| keep.is_none()).map(|(key, _)| *key);
+        for key in gone.clone() {
             locked.keys.remove(&key);
-            locked.held.forget(&LockKey::Advisory(key));
         }
+        locked.held.forget(gone.map(LockKey::Advisory));
         if locked.keys.is_empty() {
             all.remove(&session);
         }
         // Under the same guard, so that no later request comes between the check and this.
-        let keep = keep.map_or(ModeSet::EMPTY, |mode| ModeSet::of(&[mode]));
-        self.locks.reduce(&LockKey::Advisory(key), Owner::Session(session), keep);
+        for (key, keep) in keys {
+            let keep = keep.map_or(ModeSet::EMPTY, |mode| ModeSet::of(&[mode]));
+            self.locks.reduce(&LockKey::Advisory(key), Owner::Session(session), keep);
+        }
     }
 }
 

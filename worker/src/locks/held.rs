@@ -177,10 +177,10 @@ impl Held {
         }
     }
 
-    /// Forgets a lock that its owner has released otherwise.
-    pub(crate) fn forget(&mut self, key: &LockKey) {
-        let id = self.table.id(key);
-        self.ids.retain(|held| *held != id);
+    /// Forgets locks that their owner has released otherwise, in one pass over all that it has.
+    pub(crate) fn forget(&mut self, keys: impl Iterator<Item = LockKey>) {
+        let gone: BTreeSet<u64> = keys.map(|key| self.table.id(&key).0).collect();
+        self.ids.retain(|held| !gone.contains(&held.0));
     }
 
     /// Takes over the locks of another set of the same owner.
