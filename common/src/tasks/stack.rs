@@ -1,6 +1,6 @@
 //! The guard that keeps recursion from overflowing a stack.
 //!
-//! A function that descends something of a user's making runs each level [`guarded`]. The level
+//! A function that descends something that a user built runs each level [`guarded`]. The level
 //! then begins with at least [`RESERVE_BYTES`] of stack, on a further segment if necessary, and a
 //! statement that has used all its segments fails with 54001.
 //!

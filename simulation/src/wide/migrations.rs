@@ -46,9 +46,9 @@ pub(super) struct Migration {
     writes_row: bool,
 }
 
-/// What the clients were told: whether the change and each row took effect, if that is known.
+/// What the clients have learned: whether the change and each row took effect, if that is known.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct Answers {
     change: Option<bool>,
     rows: BTreeMap<u32, Option<bool>>,
 }
@@ -84,17 +84,17 @@ impl Migration {
     }
 
     /// Runs the change and its writers.
-    pub(super) async fn run(&self, user: &User) -> Told {
+    pub(super) async fn run(&self, user: &User) -> Answers {
         let harmless = HARMLESS.map(|(id, value)| async move {
             user.think(START_MS_MAX + OPEN_MS_MAX).await;
             (id, user.run_alone(&self.insert(id, value)).await.effect())
         });
-        let (mut told, rows) = join(self.change(user), join_all(harmless)).await;
-        told.rows.extend(rows);
-        told
+        let (mut answers, rows) = join(self.change(user), join_all(harmless)).await;
+        answers.rows.extend(rows);
+        answers
     }
 
-    async fn change(&self, user: &User) -> Told {
+    async fn change(&self, user: &User) -> Answers {
         let table = &self.table;
         let (change, value) = match self.kind {
             Kind::Constraint(action, value) => (format!("alter table {table} {action}"), value),
@@ -106,7 +106,7 @@ impl Migration {
         user.think(START_MS_MAX).await;
         let connection = user.connect().await;
         if !user.run_all(&connection, &statements[..2 + usize::from(self.writes_row)]).await {
-            return Told { change: Some(false), rows: BTreeMap::new() };
+            return Answers { change: Some(false), rows: BTreeMap::new() };
         }
         let rivals = RIVALS.map(|id| async move {
             user.think(OPEN_MS_MAX).await;
@@ -117,7 +117,7 @@ impl Migration {
             user.run(&connection, "commit").await.effect()
         };
         let (change, rows) = join(committing, join_all(rivals)).await;
-        Told { change, rows: rows.into_iter().collect() }
+        Answers { change, rows: rows.into_iter().collect() }
     }
 
     /// Reads the table, and finds out from its behaviour whether the change is made. An error says
@@ -165,15 +165,16 @@ impl Migration {
         .await
     }
 
-    /// Compares what the clients were told with what is there.
-    pub(super) fn check(&self, told: &Told, found: &Found) -> Result<(), String> {
+    /// Compares what the clients were answers with what is there.
+    pub(super) fn check(&self, answers: &Answers, found: &Found) -> Result<(), String> {
         let has = |id: &u32| found.rows.contains(id);
         let is_constrained = found.is_made && matches!(self.kind, Kind::Constraint(..));
-        let why = if told.change.is_some_and(|is_made| is_made != found.is_made) {
+        let why = if answers.change.is_some_and(|is_made| is_made != found.is_made) {
             "a schema change has another outcome than was reported"
         } else if self.writes_row && has(&OWN) != found.is_made {
             "a schema change has another outcome than its rows"
-        } else if !has(&1) || told.rows.iter().any(|(id, it)| it.is_some_and(|it| it != has(id))) {
+        } else if !has(&1) || answers.rows.iter().any(|(id, it)| it.is_some_and(|it| it != has(id)))
+        {
             "a row beside a schema change has another outcome than was reported"
         } else if is_constrained && RIVALS.iter().any(has) {
             "a row beside a schema change breaks its constraint"
@@ -182,6 +183,6 @@ impl Migration {
         } else {
             return Ok(());
         };
-        Err(format!("{why}: {self:?} {told:?} {found:?}"))
+        Err(format!("{why}: {self:?} {answers:?} {found:?}"))
     }
 }

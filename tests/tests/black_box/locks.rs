@@ -331,8 +331,6 @@ fn a_client_that_vanishes_lets_go() {
     partita.stop();
 }
 
-/// Advisory locks exclude across coordinators, take part in deadlocks, and go when their
-/// coordinator dies.
 #[test]
 fn the_release_of_many_advisory_locks_ends_no_other_holder() {
     let (_directory, partita) = start(1);
@@ -344,6 +342,8 @@ fn the_release_of_many_advisory_locks_ends_no_other_holder() {
     assert_eq!(other.value("select pg_try_advisory_lock(0)").unwrap().as_deref(), Some("f"));
 }
 
+/// Advisory locks exclude across coordinators, take part in deadlocks, and go when their
+/// coordinator dies.
 #[test]
 fn advisory_locks_exclude_across_coordinators() {
     let directory = tempfile::Builder::new().prefix("partita-locks-").tempdir().unwrap();
