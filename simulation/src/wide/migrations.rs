@@ -165,7 +165,7 @@ impl Migration {
         .await
     }
 
-    /// Compares what the clients were answers with what is there.
+    /// Compares what the clients have learned with what is there.
     pub(super) fn check(&self, answers: &Answers, found: &Found) -> Result<(), String> {
         let has = |id: &u32| found.rows.contains(id);
         let is_constrained = found.is_made && matches!(self.kind, Kind::Constraint(..));
