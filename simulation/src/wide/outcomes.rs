@@ -21,7 +21,7 @@ const IDS: u32 = 1_000;
 /// The rows of a transaction, and whether it has committed, if its client knows.
 pub(super) struct Commit {
     ids: Vec<u32>,
-    told: Option<bool>,
+    effect: Option<bool>,
 }
 
 pub(super) fn table() -> String {
@@ -45,11 +45,11 @@ async fn commit(user: &User, number: u32) -> Commit {
     let connection = user.connect().await;
     for text in std::iter::once("begin".to_owned()).chain(inserts) {
         if !matches!(connection.run(&text).await, Some(Ok(_))) {
-            return Commit { ids: ids.clone(), told: Some(false) };
+            return Commit { ids: ids.clone(), effect: Some(false) };
         }
     }
-    let told = user.run(&connection, &format!("commit /* entry {number} */")).await.effect();
-    Commit { ids, told }
+    let effect = user.run(&connection, &format!("commit /* entry {number} */")).await.effect();
+    Commit { ids, effect }
 }
 
 /// The rows that are there.
@@ -58,13 +58,13 @@ pub(super) async fn rows(cluster: &Arc<Cluster>) -> Result<BTreeSet<u32>, String
     Ok(rows.iter().filter_map(|row| row.first()?.parse().ok()).collect())
 }
 
-/// Each transaction is there whole or not at all, and as its client was told.
+/// Each transaction is there whole or not at all, and as its client has learned.
 pub(super) fn check(commits: &[Commit], rows: &BTreeSet<u32>) -> Result<(), String> {
-    for Commit { ids, told } in commits {
+    for Commit { ids, effect } in commits {
         let found: Vec<bool> = ids.iter().map(|id| rows.contains(id)).collect();
-        if found.iter().any(|is_there| *is_there != told.unwrap_or(found[0])) {
+        if found.iter().any(|is_there| *is_there != effect.unwrap_or(found[0])) {
             return Err(format!(
-                "the commit of the entries {ids:?} was reported as {told:?}, but they are {found:?}"
+                "the commit of {ids:?} was reported as {effect:?}, but the entries are {found:?}"
             ));
         }
     }
