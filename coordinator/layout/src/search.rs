@@ -212,7 +212,8 @@ impl<'a> Search<'a> {
     }
 
     /// A small table that is read beside others, and shares its key with none, stays whole: joins
-    /// then find it on every worker.
+    /// then find it on every worker. One that is a reference table already gets the same
+    /// concession, or the next proposal would take this one back.
     fn choose_references(&mut self) {
         let limit = self.score() * (1.0 + CONCESSION);
         for table in self.used_tables() {
@@ -221,13 +222,13 @@ impl<'a> Search<'a> {
             let suits = subject.bytes <= REFERENCE_BYTES_MAX
                 && self.model.write_share(table) <= REFERENCE_WRITES_MAX
                 && 2.0 * subject.shared_uses >= subject.uses
-                && subject.table.partitioning.is_unasked()
+                && (subject.table.partitioning.is_unasked() || subject.table.is_reference())
                 && subject.table.colocated_with.is_none()
                 && subject.rows.groups.len() == 1
                 && !(class.is_some() && others.any(|other| self.class_of(other) == class));
             let stays = self.choices[table] == Choice::default();
             if suits && (stays || self.change(vec![(table, Choice::default())], limit)) {
-                self.references.push(table);
+                self.references.extend((!subject.table.is_reference()).then_some(table));
             }
         }
     }
