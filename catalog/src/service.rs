@@ -287,10 +287,8 @@ impl CatalogService {
         let moves_replicas =
             changes.iter().any(|change| matches!(change, Change::PutClusterSettings(_)));
         let version = self.change_once(proposal, |current| {
-            let must_wait = current.is_preparing()
-                && changes
-                    .iter()
-                    .any(|change| change.is_schema_change() && !change.ends_preparation());
+            let must_wait =
+                current.is_preparing() && changes.iter().any(Change::waits_for_prepared);
             if base < current.schema_version() || must_wait {
                 return Err(CatalogError::Stale { proposed_on: base, current: current.version() });
             }

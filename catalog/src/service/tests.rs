@@ -94,3 +94,22 @@ fn what_a_silent_coordinator_has_left_goes() {
         "its key space is gone for ever"
     );
 }
+
+#[test]
+fn only_one_transaction_is_prepared_at_a_time() {
+    let directory = tempfile::tempdir().unwrap();
+    let service = CatalogService::open(directory.path(), Arc::new(SystemClock::new())).unwrap();
+    let take = |id, base, step| {
+        let change = Change::OfTransaction(TransactionId(id), step);
+        service.propose_once(0, base, &changes::serialize(&[change]))
+    };
+    let prepare = || Step::Prepare {
+        node: "there".to_owned(),
+        prepared: Prepared { participants: Vec::new(), changes: Vec::new() },
+    };
+    let prepared = take(1, service.state().version(), prepare()).unwrap();
+    assert!(take(2, prepared, prepare()).unwrap_err().retryable);
+    let finished = take(1, prepared, Step::Finish).unwrap();
+    assert!(take(2, prepared, prepare()).unwrap_err().retryable, "it must be validated again");
+    take(2, finished, prepare()).unwrap();
+}

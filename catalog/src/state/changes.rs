@@ -202,9 +202,14 @@ impl Change {
         )
     }
 
-    /// Whether it ends what [`Change::Prepare`] began.
-    pub(crate) fn ends_preparation(&self) -> bool {
-        matches!(self, Self::OfTransaction(_, Step::Finish | Step::Discard))
+    /// Whether it must wait until prepared changes are made or discarded. Another preparation must:
+    /// it would be checked without them, and nothing checks its [`Step::Finish`].
+    pub(crate) fn waits_for_prepared(&self) -> bool {
+        match self {
+            Self::OfTransaction(_, Step::Finish | Step::Discard) => false,
+            Self::OfTransaction(_, Step::Prepare { .. }) => true,
+            other => other.is_schema_change(),
+        }
     }
 }
 

@@ -19,7 +19,7 @@
 //! are not prepared are removed when their coordinator falls silent.
 //!
 //! A transaction without rows prepares its changes too if it has locked a table, because a lock can
-//! be lost and a hold cannot. Its participants never commit, so [`Step::Finish`] is its commit.
+//! be lost and a hold cannot. It names no participants, and [`Step::Finish`] is its commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -109,7 +109,7 @@ pub(crate) struct PendingStorage {
 /// Changes that take effect when the transaction's rows are committed.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Prepared {
-    /// The workers that know the outcome.
+    /// The groups that know the outcome; none if the transaction has no rows.
     pub participants: Vec<GroupId>,
     pub changes: Vec<Change>,
 }

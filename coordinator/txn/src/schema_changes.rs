@@ -371,7 +371,7 @@ impl SchemaChanges {
             self.changes.lock().has_locked_table && !changes.is_empty() && !holders.is_empty();
         let publishing = async {
             if needs_hold {
-                self.prepare(holders, changes).await?;
+                self.prepare(Vec::new(), changes).await?;
                 locks.confirm_locks(self.coordinator.cache.current().version()).await?;
                 self.publish(Step::Finish).await
             } else {

@@ -68,6 +68,10 @@ async fn outcome(
     id: TransactionId,
     participants: &[GroupId],
 ) -> Option<Step> {
+    if participants.is_empty() {
+        // A transaction without rows has not committed for as long as it is prepared.
+        return Some(Step::Discard);
+    }
     // The groups remember such a commit for as long as its changes are prepared.
     let asked = participants.iter().map(|group| coordinator.outcome_at(*group, id, Timestamp::MAX));
     // One participant that knows is enough, so those that do not answer are left out.
