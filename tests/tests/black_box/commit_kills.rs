@@ -306,3 +306,18 @@ fn abandoned_schema_changes_are_removed() {
         run(&mut client, "update t set v = v + 1");
     }
 }
+
+#[test]
+fn a_failure_after_the_commit_is_not_reported_as_an_abort() {
+    let (_directory, mut cluster) = start();
+    cluster.restart_coordinator_with(1, &[(FAIL_POINT, "coordinator.on_commit_fails")]).unwrap();
+    let mut client = connect(cluster.address_of(1));
+    run(&mut client, "begin; create temp table scratch (id int) on commit drop");
+    run(&mut client, "update t set v = v + 1");
+    let Err(ClientError::Server(report)) = client.execute("commit") else {
+        panic!("the failure is not reported");
+    };
+    assert_eq!(report.code, "40003");
+    assert_eq!(client.value("select min(v) from t").unwrap().as_deref(), Some("1"));
+    assert_eq!(client.value("select to_regclass('scratch')").unwrap(), None);
+}

@@ -6,6 +6,7 @@
 use catalog::objects::OnCommit;
 use catalog::state::changes::Change;
 use common::error::Report;
+use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::temporary_tables::tables_of_commit;
@@ -18,10 +19,21 @@ use crate::dependency::relation_dependents::{drop_dependents, heirs};
 use crate::lookup::context::DdlContext;
 use crate::table::truncate;
 
-/// Does what ON COMMIT says, when a transaction has ended.
+/// Does what ON COMMIT says, when a transaction has ended. If that fails, the next commit does it.
 pub async fn after_commit(session: &mut SessionState) -> Result<(), Report> {
     if !std::mem::take(&mut session.temporary_work) {
         return Ok(());
+    }
+    let Err(cause) = run_actions(session).await else { return Ok(()) };
+    session.temporary_work = true;
+    // Any other code would tell the client that the transaction has had no effect.
+    let message = "the transaction has committed, but its ON COMMIT actions have failed";
+    Err(Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message).with_detail(cause.to_string()))
+}
+
+async fn run_actions(session: &mut SessionState) -> Result<(), Report> {
+    if common::fail_point::is_due("coordinator.on_commit_fails") {
+        return Err(too_many_attempts());
     }
     for _ in 0..ATTEMPTS_MAX {
         let tables = tables_of_commit(session);
