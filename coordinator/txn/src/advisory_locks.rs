@@ -495,13 +495,18 @@ pub async fn keep_sessions(coordinator: Arc<Coordinator>, stop: CancellationToke
             }
         }
     };
-    let expire = async {
-        loop {
-            beat(REPORT_PAUSE * 2 / 5).await;
-            coordinator.advisory_sessions.intact();
-        }
-    };
-    stop.run_until_cancelled(futures::future::join(renew, expire)).await;
+    // A task of its own, so that a long report does not delay the end of a lease.
+    let expiry =
+        common::tasks::spawn("advisory_leases", expire(Arc::clone(&coordinator), stop.clone()));
+    stop.run_until_cancelled(renew).await;
+    _ = expiry.await;
+}
+
+/// Ends the holders whose lease has run out, until `stop`.
+async fn expire(coordinator: Arc<Coordinator>, stop: CancellationToken) {
+    while stop.run_until_cancelled(beat(REPORT_PAUSE * 2 / 5)).await.is_some() {
+        coordinator.advisory_sessions.intact();
+    }
 }
 
 async fn report(coordinator: &Coordinator) -> Result<(), Report> {

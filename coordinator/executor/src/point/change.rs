@@ -336,6 +336,9 @@ impl PointChange {
         mut writes: WriteSet,
     ) -> Result<(), Report> {
         let (target, wait) = (&self.key.target, session.lock_wait());
+        if own.is_some() {
+            session.locks.require_held()?;
+        }
         let refusal = match own {
             Some(own) => match own.commit(target.version, &mut writes, wait).await? {
                 Committed::At(at) => {

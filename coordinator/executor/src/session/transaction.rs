@@ -340,6 +340,7 @@ impl SessionState {
             }
             return transaction.write(version, writes, wait).await;
         }
+        self.locks.require_held()?;
         match commit_statement(&self.coordinator, version, writes, wait).await? {
             Committed::At(at) => {
                 self.last_commit = self.last_commit.max(at);

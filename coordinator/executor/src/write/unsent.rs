@@ -218,6 +218,7 @@ impl Unsent {
             self.transaction(session).await?;
             send(session, self.own.as_mut(), parts, None).await?;
         }
+        session.locks.require_held()?;
         let wait = session.lock_wait();
         let (committed, last) = match (self.own.take(), last) {
             (None, None) => return Ok(()),

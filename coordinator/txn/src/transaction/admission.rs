@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::ids::GroupId;
+use rpc::route::without_resending;
 use rpc::worker_api::{LockRequest, PartitionWrites};
 
 use super::leases::Target;
@@ -29,10 +30,10 @@ impl Transaction {
     /// Afterwards its write to the partition of the request may be [buffered](Self::buffer).
     pub async fn admit(&mut self, group: GroupId, request: LockRequest) -> Result<(), Report> {
         let (known, target) = (self.touch(group), (request.relation, request.partition));
-        let request = LockRequest { is_known: known.get(), ..request };
         let coordinator = Arc::clone(&self.coordinator);
         let (lease, sent) = (coordinator.admissions.get(target), coordinator.clock.monotonic());
         let call = async move {
+            let request = LockRequest { is_known: known.get(), ..request };
             let granted_ms = coordinator.leader(group)?.admit(request, lease.wanted_ms()).await?;
             coordinator.admissions.note(target, sent, coordinator.clock.monotonic(), granted_ms);
             known.set();
@@ -44,6 +45,9 @@ impl Transaction {
         }
         let is_granted = Known::default();
         self.unanswered.push(Unanswered { group, target, is_granted: is_granted.clone() });
+        // The transaction goes on meanwhile. At the next leader this call would begin it anew, and
+        // hide the loss of what the last one has granted it since.
+        let call = without_resending(call);
         common::tasks::spawn("admission", async move { call.await.map(|()| is_granted.set()) });
         Ok(())
     }

@@ -77,3 +77,24 @@ fn the_first_statement_after_a_pause_learns_that_its_advisory_lock_is_gone() {
     let untouched = "select count(*) = 0 and to_regclass('made') is null from t";
     assert_eq!(eventually(&mut other, untouched), "t");
 }
+
+#[test]
+fn a_statement_that_was_paused_does_not_commit_without_its_advisory_lock() {
+    let (_directory, cluster, mut holder, mut other) = start();
+    other.execute("create table t (id int primary key)").unwrap();
+    holder.execute("select pg_advisory_lock(1)").unwrap();
+    holder.set_limit(SOON);
+    let mut comes_true = |sql: &str| {
+        wait::until(SOON, || (eventually(&mut other, sql) == "t").then_some(())).is_some()
+    };
+    std::thread::scope(|scope| {
+        let insert = "insert into t select 1 from pg_sleep(5)";
+        let inserting = scope.spawn(move || holder.execute(insert).is_ok());
+        assert!(comes_true("select count(*) > 0 from pg_stat_activity where query ~ '^insert'"));
+        cluster.coordinators[0].process.signal(Signal::Stop);
+        assert!(comes_true("select pg_try_advisory_lock(1)"));
+        cluster.coordinators[0].process.signal(Signal::Continue);
+        assert!(!inserting.join().unwrap());
+    });
+    assert_eq!(eventually(&mut other, "select count(*) from t"), "0");
+}
