@@ -9,6 +9,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use common::error::Report;
 use common::ids::GroupId;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result};
@@ -427,7 +428,35 @@ impl ExecutionPlan for ScatterExec {
         let (requests, directory, group) =
             (Arc::clone(&self.requests), Arc::clone(&statement.directory), target.group);
         let opened = async move { requests.fragment(directory.as_ref(), group, request).await };
-        let stream = futures::stream::once(opened).try_flatten().map_err(raise);
+        let catalog = Arc::clone(&statement.catalog);
+        let stream = futures::stream::once(opened).try_flatten().map_err(move |error| {
+            let is_upgraded = catalog.all_speak(rpc::PROTOCOL);
+            raise(if is_upgraded { error } else { during_upgrade(error) })
+        });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream.boxed())))
+    }
+}
+
+/// A worker's error during a rolling upgrade, when it may lack a function of this release. Earlier
+/// releases tell of that only in the text.
+fn during_upgrade(error: Report) -> Report {
+    let Some((_, name)) = error.message.split_once("the fragment names an unknown function ")
+    else {
+        return error;
+    };
+    let name = name.trim_end_matches('.');
+    Report::unsupported(format!("function {name} on a node of an earlier release"))
+        .with_hint("Finish the upgrade of all nodes.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_function_that_an_older_worker_lacks_is_named() {
+        let sent = DataFusionError::Internal("the fragment names an unknown function f".to_owned());
+        let error = during_upgrade(report(&sent));
+        assert_eq!(error.message, "function f on a node of an earlier release is not supported");
     }
 }
