@@ -57,6 +57,8 @@ struct Expiring {
     turn: Duration,
     /// See [`Outcome::passed_over`].
     passed_over: usize,
+    /// See [`Outcome::idle_pause`].
+    idle_pause: Duration,
     /// The message of the error that has kept rows.
     failure: Option<String>,
 }
@@ -140,7 +142,13 @@ impl Scheduler {
         for table in state.expiring_tables().filter(|_| is_working) {
             tables.entry(table.oid).or_insert_with(|| {
                 self.queue.insert((Instant::now(), table.oid));
-                Expiring { table: Arc::clone(table), turn: TURN_MIN, passed_over: 0, failure: None }
+                Expiring {
+                    table: Arc::clone(table),
+                    turn: TURN_MIN,
+                    passed_over: 0,
+                    idle_pause: PAUSE_MIN,
+                    failure: None,
+                }
             });
         }
     }
@@ -163,7 +171,8 @@ impl Scheduler {
         self.queue.remove(&(queued, oid));
         let (known, stop) = (self.tables.get(&oid)?, CancellationToken::new());
         let (dispatcher, pace) = (Arc::clone(&self.dispatcher), Arc::clone(&self.pace));
-        let pass = pass::run(dispatcher, pace, Arc::clone(&known.table), known.passed_over);
+        let table = Arc::clone(&known.table);
+        let pass = pass::run(dispatcher, pace, table, known.passed_over, known.idle_pause);
         let pass = Task::new(Arc::new(Cancellation(stop.clone())), pass.boxed());
         let pass = stop.clone().run_until_cancelled_owned(pass).map(|it| it?.ok());
         self.running.push(Running {
@@ -184,7 +193,7 @@ impl Scheduler {
         known.turn = TURN_MAX.min(2 * known.turn);
     }
 
-    fn note(&mut self, oid: Oid, Outcome { pause, passed_over, error }: Outcome) {
+    fn note(&mut self, oid: Oid, Outcome { pause, idle_pause, passed_over, error }: Outcome) {
         let Some(known) = self.tables.get_mut(&oid) else { return };
         self.queue.insert((Instant::now() + pause, oid));
         let mut failing = self.dispatcher.coordinator.counters.failing_expiry.lock();
@@ -204,6 +213,6 @@ impl Scheduler {
                 failing.remove(&oid);
             }
         }
-        known.passed_over = passed_over;
+        (known.passed_over, known.idle_pause) = (passed_over, idle_pause);
     }
 }

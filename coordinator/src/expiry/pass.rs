@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use views::programs::database_of;
 
-use super::statements::{Found, PASS_ROWS, Statements};
+use super::statements::{Found, PASS_ROWS, Statements, fix_meaning};
 use crate::dispatcher::Dispatcher;
 use crate::own_session::{OwnSession, is_transient};
 
@@ -41,6 +41,8 @@ const CONFLICTS_MAX: u32 = 40;
 pub(super) struct Outcome {
     /// Until the next one.
     pub(super) pause: Duration,
+    /// The pause that the cost of finding the rows asks for.
+    pub(super) idle_pause: Duration,
     /// The next pass begins after so many expired rows, which have stayed. It is 0 if this one has
     /// reached the table's end.
     pub(super) passed_over: usize,
@@ -65,7 +67,7 @@ struct Pass<'a> {
 
 impl Outcome {
     pub(super) fn failed(error: Report) -> Self {
-        Self { pause: FAILURE_PAUSE, passed_over: 0, error: Some(error) }
+        Self { pause: FAILURE_PAUSE, idle_pause: PAUSE_MIN, passed_over: 0, error: Some(error) }
     }
 }
 
@@ -82,14 +84,17 @@ impl Pace {
     }
 }
 
-/// Deletes expired rows, other than the first `passed_over`.
+/// Deletes expired rows, other than the first `passed_over`. `last_pause` is the previous pass's
+/// [`Outcome::idle_pause`].
 pub(super) async fn run(
     dispatcher: Arc<Dispatcher>,
     pace: Arc<Pace>,
     table: Arc<Table>,
     passed_over: usize,
+    last_pause: Duration,
 ) -> Outcome {
-    let mut outcome = Outcome { pause: PAUSE_MIN, passed_over: 0, error: None };
+    let mut outcome =
+        Outcome { pause: PAUSE_MIN, idle_pause: last_pause, passed_over: 0, error: None };
     let work = async {
         let Some((database, state)) = database_of(&dispatcher.coordinator, table.oid) else {
             return Ok(());
@@ -113,6 +118,12 @@ pub(super) async fn run(
         outcome.pause = outcome.pause.max(FAILURE_PAUSE).max(began.elapsed());
     }
     outcome
+}
+
+/// The pause after a search. It doubles at most, because a search may be slow only once, after a
+/// failover or on a busy machine.
+fn idle_pause(searched: Duration, last: Duration) -> Duration {
+    (searched * IDLE_FACTOR).min(2 * last).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 /// Whether an error comes from other transactions or from a failover, and not from the rows.
@@ -151,10 +162,12 @@ impl Pass<'_> {
     ) -> Result<(), Report> {
         session.settings.set("lock_timeout", FIRST_LOCK_TIMEOUT)?;
         let session = &mut *AsOwner::of(session, self.table.oid)?;
+        fix_meaning(session, self.table)?;
         let statements = Statements::new(session, self.table, &self.spared, passed_over)?;
         let began = Instant::now();
         let Found { keys, error } = statements.find(session).await?;
-        self.outcome.pause = (began.elapsed() * IDLE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+        self.outcome.idle_pause = idle_pause(began.elapsed(), self.outcome.idle_pause);
+        self.outcome.pause = self.outcome.idle_pause;
         self.outcome.error = error;
         let (tried, deleted) = self.delete_all(session, &statements, &keys).await?;
         if keys.len() == PASS_ROWS {
@@ -221,5 +234,17 @@ impl Pass<'_> {
             || state.table(oid).is_some_and(is_same);
         self.state = state;
         holds
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_searches_that_stay_slow_lead_to_a_long_pause() {
+        let after = |passes| (0..passes).fold(PAUSE_MIN, |last, _| idle_pause(PAUSE_MAX, last));
+        assert_eq!([after(1), after(20)], [2 * PAUSE_MIN, PAUSE_MAX]);
+        assert_eq!(idle_pause(Duration::ZERO, PAUSE_MAX), PAUSE_MIN);
     }
 }

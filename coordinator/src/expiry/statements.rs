@@ -182,6 +182,21 @@ impl Statements {
     }
 }
 
+/// Makes the expression mean the same whatever the owner or the database has set. Triggers keep
+/// those settings if it is a plain `timestamptz` column, on which they have no effect.
+pub(super) fn fix_meaning(session: &mut SessionState, table: &Table) -> Result<(), Report> {
+    let Some(expiry) = table.expiry_definition() else { return Ok(()) };
+    let has_zone = |column: &Column| column.ty.scalar == Scalar::Timestamptz;
+    let is_plain = unresolved(&expiry, &session.expression_settings())?.as_name().is_some()
+        && columns_of(&expiry).iter().all(|it| table.column_named(it).is_some_and(has_zone));
+    if !is_plain {
+        session.settings.set("TimeZone", "UTC")?;
+        session.settings.set("DateStyle", "ISO, MDY")?;
+        session.settings.set("IntervalStyle", "postgres")?;
+    }
+    Ok(())
+}
+
 /// The columns of the primary key, if arrays can list their values.
 fn primary_key(table: &Table) -> Option<Vec<Expr>> {
     let value = |attnum: &i16| {

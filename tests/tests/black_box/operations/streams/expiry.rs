@@ -52,6 +52,23 @@ fn tables_with_any_key_expire() {
 }
 
 #[test]
+fn the_settings_of_the_owner_do_not_move_the_time_of_expiry() {
+    let (mut client, _partita, _directory) = alone(
+        "CREATE ROLE keeper; GRANT CREATE ON SCHEMA public TO keeper;
+        ALTER ROLE keeper SET timezone = 'Asia/Tokyo'; ALTER ROLE keeper SET datestyle = 'ISO, DMY';
+        SET LOCAL ROLE keeper;
+        CREATE TABLE zoneless (id int, ends timestamp) WITH (expire_at = 'ends');
+        INSERT INTO zoneless SELECT i, now() AT TIME ZONE 'UTC' + i * interval '1 hour'
+            FROM generate_series(-1, 1, 2) i;
+        CREATE TABLE written (ends text) WITH (expire_at = 'ends::timestamptz');
+        INSERT INTO written VALUES ('01/31/2000')",
+    );
+    await_rows(&mut client, "SELECT id FROM zoneless WHERE id < 0", "");
+    assert_eq!(run(&mut client, "SELECT id FROM zoneless"), "1");
+    await_rows(&mut client, "TABLE written", "");
+}
+
+#[test]
 fn rules_and_deferred_triggers_act_on_expired_rows() {
     let (mut client, _partita, _directory) = alone(
         "CREATE ROLE keeper; GRANT CREATE ON SCHEMA public TO keeper; SET LOCAL ROLE keeper;
