@@ -43,10 +43,9 @@ pub(crate) async fn run(request: Request, stop: &CancellationToken) -> Result<()
             stop.run_until_cancelled(Box::pin(backups::restore(arguments))).await,
             "run the same command to go on",
         ),
-        Request::Import(arguments) => (
-            stop.run_until_cancelled(Box::pin(import::run(arguments))).await,
-            "run the same command to go on",
-        ),
+        Request::Import(arguments) => {
+            (import::run(arguments, stop).await, "run the same command to go on")
+        }
         Request::Layout(operator) => (
             stop.run_until_cancelled(rebalance::lay_out(&operator)).await,
             "a running plan goes on until partita.cancel_plan stops it",

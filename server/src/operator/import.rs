@@ -5,6 +5,7 @@
 //! | `side` | a session at either server |
 //! | `tables` | the relations of users, and the tables whose rows move |
 //! | `check` | all that would make the import fail or harm the source, before anything is changed |
+//! | `broken_rows` | the part of the check that reads rows |
 //! | `roles` | roles, memberships, the database's privileges, and settings |
 //! | `schema` | the schema before and after the copy, through `pg_dump`, `pg_restore` and `psql` |
 //! | `follow` | the publication and the subscription, and waiting for them |
@@ -20,6 +21,7 @@
 //! The command keeps no state. Each step is one transaction or can be repeated, and what the two
 //! servers have shows which is next.
 
+mod broken_rows;
 mod check;
 mod compare;
 mod cutover;
@@ -38,6 +40,8 @@ mod unstreamed;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use self::side::Side;
 use crate::arguments::ImportArguments;
@@ -58,9 +62,33 @@ struct Import {
     slot: String,
     /// Whether the old side was closed in this run, so that the new one may have been opened.
     may_have_switched: bool,
+    stop: CancellationToken,
+    /// Whether both sides may be closed. The command does not stop meanwhile.
+    is_switching: watch::Sender<bool>,
 }
 
-pub(crate) async fn run(arguments: ImportArguments) -> Result<()> {
+/// Returns `None` if it was stopped.
+pub(crate) async fn run(
+    arguments: ImportArguments,
+    stop: &CancellationToken,
+) -> Option<Result<()>> {
+    let (is_switching, mut watched) = watch::channel(false);
+    let stopped = async {
+        stop.cancelled().await;
+        drop(watched.wait_for(|is_switching| !is_switching).await);
+    };
+    tokio::select! {
+        biased;
+        done = Box::pin(carry_out(arguments, stop.clone(), is_switching)) => Some(done),
+        () = stopped => None,
+    }
+}
+
+async fn carry_out(
+    arguments: ImportArguments,
+    stop: CancellationToken,
+    is_switching: watch::Sender<bool>,
+) -> Result<()> {
     let source = Side::connect("the source", &arguments.from).await?;
     let target = Side::connect("the target", arguments.to.as_deref().unwrap_or_default()).await?;
     if !target.holds("SELECT to_regclass('partita.subscriptions') IS NOT NULL").await? {
@@ -68,7 +96,8 @@ pub(crate) async fn run(arguments: ImportArguments) -> Result<()> {
     }
     let database = source.value("SELECT oid FROM pg_database WHERE datname = current_database()");
     let slot = format!("{NAME}_{}", database.await?);
-    let mut import = Import { arguments, source, target, slot, may_have_switched: false };
+    let mut import =
+        Import { arguments, source, target, slot, may_have_switched: false, stop, is_switching };
     if import.arguments.rollback {
         return import.roll_back().await;
     }

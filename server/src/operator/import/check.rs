@@ -4,7 +4,7 @@
 use super::schema::Script;
 use super::side::{EVENT_TRIGGERS, OWN_DATABASE, Side};
 use super::tables::{HASHED_ANCESTORS, IS_HASHED, identity_index, lacks_identity};
-use super::{Import, NAME, Result, refused, say, warn};
+use super::{Import, NAME, Result, broken_rows, refused, say, warn};
 
 /// A condition on the source's tables, what it means, and the remedy.
 const TABLE_PROBLEMS: [(&str, &str, &str); 5] = [
@@ -39,7 +39,7 @@ const TABLE_PROBLEMS: [(&str, &str, &str); 5] = [
 ];
 
 /// What an import leaves out, and a query of the source for the names. `{}` is the database's oid.
-const NOT_COPIED: [(&str, &str); 4] = [
+const NOT_COPIED: [(&str, &str); 6] = [
     ("subscriptions", "SELECT subname FROM pg_subscription WHERE subdbid = {} ORDER BY 1"),
     (
         "replication slots, whose consumers must start again",
@@ -52,10 +52,23 @@ const NOT_COPIED: [(&str, &str); 4] = [
             WHERE oid = {}) ORDER BY 1",
     ),
     ("the labels of security providers", "SELECT DISTINCT provider FROM pg_seclabel ORDER BY 1"),
+    (
+        "the comments on roles and on the database",
+        "SELECT coalesce(rolname, datname) FROM pg_shdescription
+            LEFT JOIN pg_roles r ON (classoid, objoid) = ('pg_authid'::regclass, r.oid)
+            LEFT JOIN pg_database d ON (classoid, objoid) = ('pg_database'::regclass, d.oid)
+        WHERE objoid >= 16384 AND (r.oid IS NOT NULL OR d.oid = {}) ORDER BY 1",
+    ),
+    (
+        "tables that belong to an extension, with their rows",
+        "SELECT objid::regclass::text FROM pg_depend JOIN pg_class c ON c.oid = objid
+        WHERE deptype = 'e' AND classid = 'pg_class'::regclass AND relkind IN ('r', 'p')
+        ORDER BY 1",
+    ),
 ];
 
 /// A query of the source that is true for a problem, the problem, and the remedy.
-const SERVER_PROBLEMS: [(&str, &str, &str); 8] = [
+const SERVER_PROBLEMS: [(&str, &str, &str); 9] = [
     (
         "current_setting('server_version_num')::int < 130000",
         "is older than PostgreSQL 13",
@@ -76,6 +89,11 @@ const SERVER_PROBLEMS: [(&str, &str, &str); 8] = [
         "current_setting('max_wal_senders')::int < 2 + (SELECT count(*) FROM pg_stat_replication)",
         "has fewer than two free WAL senders",
         "Raise max_wal_senders, and restart it.",
+    ),
+    (
+        "current_setting('synchronous_standby_names') LIKE '%*%'",
+        "would take the import for a synchronous standby, so that its commits would wait for it",
+        "Name its standbys in synchronous_standby_names, in place of *.",
     ),
     (
         "NOT has_database_privilege(current_database(), 'CREATE')",
@@ -198,6 +216,10 @@ impl Import {
                 &error.to_string(),
                 "Give --pg-bin the folder of the source's version of pg_dump, pg_restore and psql.",
             ),
+        }
+        // This takes the longest.
+        if found.problems.is_empty() {
+            broken_rows::check(&self.source, &mut found).await?;
         }
         found.report("nothing was changed")?;
         script

@@ -5,7 +5,8 @@
 //! They commit last, in that order. So if a step fails or the command is killed, both are rolled
 //! back, and the old side goes on. If only the second commit fails, the old side is opened again.
 //! The sides are never both open, and are both closed only if the command is killed between the
-//! commits or cannot learn the second one's outcome. Running it again ends that.
+//! commits or cannot learn the second one's outcome. Running it again ends that. A first
+//! SIGINT or SIGTERM takes effect only once a side is open.
 //!
 //! | state | the source's token | the target's token |
 //! | --- | --- | --- |
@@ -24,6 +25,7 @@ use tokio::time::Instant;
 use super::follow::{FAILING_TIME_MAX, LOOK_PAUSE};
 use super::side::Side;
 use super::{Import, Result, fence, refused, say, step};
+use crate::error::ServerError;
 
 /// Both transactions hold this lock. Whoever gets it after them sees their outcome.
 const LOCK: &str = "SELECT pg_advisory_xact_lock(x'7061727469746121'::bigint)";
@@ -89,6 +91,10 @@ impl Import {
     pub(super) async fn commit_switch(&mut self, hold: Hold, opening: Side) -> Result<()> {
         step()?;
         opening.execute("SELECT 1").await?;
+        self.is_switching.send_replace(true);
+        if common::fail_point::is_due("import.interrupted") {
+            self.stop.cancel();
+        }
         hold.0.execute("COMMIT").await?;
         self.may_have_switched = true;
         step()?;
@@ -98,7 +104,15 @@ impl Import {
     /// Takes the result of an attempt to switch. After a failure it leaves the old side open, and
     /// says so, unless the new side turns out to have been opened.
     pub(super) async fn settle(&mut self, direction: Direction, done: Result<()>) -> Result<()> {
-        let Err(error) = done else { return Ok(()) };
+        let settled = match done {
+            Ok(()) => Ok(()),
+            Err(error) => self.settle_failure(direction, error).await,
+        };
+        self.is_switching.send_replace(false);
+        settled
+    }
+
+    async fn settle_failure(&mut self, direction: Direction, error: ServerError) -> Result<()> {
         let (old, new) = match direction {
             Direction::Cutover => (self.source.label, self.target.label),
             Direction::Rollback => (self.target.label, self.source.label),

@@ -74,6 +74,19 @@ fn a_kill_at_any_step_never_leaves_both_sides_writable_and_loses_no_row() {
 }
 
 #[test]
+fn a_signal_does_not_come_between_the_two_commits() {
+    let mut moving = Move::new(programs(), SHOP);
+    moving.succeed(&[]);
+    for (option, new) in [("--cutover", TARGET), ("--rollback", SOURCE)] {
+        let mut command = moving.command(&[option]);
+        let output = command.env("PARTITA_FAIL_POINT", "import.interrupted").output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains("to go on"), "{output:?}");
+        assert_eq!(writable(&mut moving), new);
+        moving.succeed(&[option]);
+    }
+}
+
+#[test]
 fn a_view_that_cannot_be_refreshed_stops_a_cutover_but_no_rollback() {
     let view = "CREATE MATERIALIZED VIEW share AS SELECT 1 / count(*) FROM shop.lines";
     let mut moving = Move::new(programs(), &format!("{SHOP}; {view}; DELETE FROM shop.lines"));

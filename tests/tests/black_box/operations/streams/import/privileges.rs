@@ -58,14 +58,16 @@ fn each_role_may_do_at_the_target_what_it_may_do_at_the_source() {
 
 #[test]
 fn row_security_holds_while_the_rows_are_copied() {
-    // The orphan keeps the import from getting beyond its copy.
-    let schema = "CREATE ROLE clerk;
-        CREATE TABLE notes (id int PRIMARY KEY, of int REFERENCES notes);
-        SET session_replication_role = replica; INSERT INTO notes VALUES (1, 9), (2, NULL);
+    // The outdated index keeps the import from getting beyond its copy.
+    let schema = "CREATE ROLE clerk; CREATE TABLE notes (id int PRIMARY KEY);
+        CREATE FUNCTION code(int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN $1; END';
+        CREATE UNIQUE INDEX by_code ON notes (code(id)); INSERT INTO notes VALUES (1), (2);
+        CREATE OR REPLACE FUNCTION code(int) RETURNS int LANGUAGE plpgsql IMMUTABLE
+            AS 'BEGIN RETURN 0; END';
         GRANT SELECT ON notes TO clerk; ALTER TABLE notes ENABLE ROW LEVEL SECURITY;
         CREATE POLICY second ON notes USING (id = 2)";
     let mut moving = Move::new(programs(), schema);
-    assert!(moving.fail(&[]).contains("notes_of_fkey"));
+    assert!(moving.fail(&[]).contains("by_code"));
     let seen = "SET LOCAL ROLE clerk; SELECT count(*) FROM notes";
     assert_eq!(run(&mut moving.pair.target, "SELECT count(*) FROM notes"), "2");
     assert_eq!(run(&mut moving.pair.target, seen), "0");

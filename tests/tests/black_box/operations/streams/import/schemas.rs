@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
+use tests::client::{Address, Client};
 use tests::postgres::newer_programs;
 
-use super::{Move, programs};
+use super::{Move, import, programs};
 use crate::operations::streams::assert_equal;
-use crate::replication::{refusal, run};
+use crate::replication::{await_rows, refusal, run};
 
 const SCHEMA: &str = "
     CREATE SCHEMA app; ALTER DATABASE postgres SET search_path = app, public;
@@ -196,4 +197,59 @@ fn tables_whose_changes_could_not_be_followed_are_refused() {
         assert!(printed.contains(named), "{named}: {printed}");
     }
     run(&mut moving.pair.source, "UPDATE virtual SET a = 1");
+}
+
+#[test]
+fn rows_that_break_a_valid_constraint_are_found_by_the_check() {
+    let most = |value: u32| {
+        format!(
+            "CREATE OR REPLACE FUNCTION most() RETURNS int LANGUAGE plpgsql IMMUTABLE AS $$ BEGIN
+            RETURN CASE session_user WHEN 'postgres' THEN 9 ELSE {value} END; END $$"
+        )
+    };
+    let schema = format!(
+        "{}; CREATE DOMAIN small AS int CHECK (VALUE < most()); CREATE DOMAIN tiny AS small;
+        CREATE TABLE parents (id int PRIMARY KEY CHECK (id < most()), size tiny);
+        CREATE TABLE children (id int PRIMARY KEY CHECK (id < most()), of int REFERENCES parents)
+            PARTITION BY LIST (id);
+        CREATE TABLE children_rest PARTITION OF children DEFAULT;
+        INSERT INTO parents VALUES (7, 7); SET session_replication_role = replica;
+        INSERT INTO children VALUES (1, 2), (2, NULL); {}",
+        most(9),
+        most(5)
+    );
+    let mut moving = Move::new(programs(), &schema);
+    let printed = moving.fail(&[]);
+    for named in ["children_of_fkey", "parents_id_check", "small_check", "3 problem(s)"] {
+        assert!(printed.contains(named), "{named}: {printed}");
+    }
+    run(&mut moving.pair.source, "DELETE FROM children WHERE id = 1; DELETE FROM parents");
+    moving.succeed(&[]);
+}
+
+#[test]
+fn the_check_finds_text_that_is_not_utf_8() {
+    let create = "CREATE DATABASE bytes ENCODING SQL_ASCII LOCALE 'C' TEMPLATE template0";
+    let moving = Move::new(programs(), create);
+    let bytes = Address { database: "bytes".to_owned(), ..moving.pair.postgres.address().clone() };
+    run(
+        &mut Client::connect(&bytes).unwrap(),
+        "CREATE TABLE words (word text PRIMARY KEY); INSERT INTO words VALUES (chr(233))",
+    );
+    let (has_succeeded, printed) = import(&moving.pair, &bytes.dsn(), &programs(), &["--check"]);
+    assert!(!has_succeeded && printed.contains("public.words has text that is not"), "{printed}");
+}
+
+#[test]
+fn the_check_names_what_is_left_out_and_refuses_to_be_a_synchronous_standby() {
+    let schema = "CREATE ROLE clerk; COMMENT ON ROLE clerk IS 'sells';
+        CREATE TABLE adopted (id int); ALTER EXTENSION plpgsql ADD TABLE adopted";
+    let mut moving = Move::new(programs(), schema);
+    run(&mut moving.pair.source, "ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'");
+    run(&mut moving.pair.source, "SELECT pg_reload_conf()");
+    await_rows(&mut moving.pair.source, "SHOW synchronous_standby_names", "ANY 1 (*)");
+    let printed = moving.fail(&["--check"]);
+    for named in ["the database (clerk)", "rows (public.adopted)", "a synchronous standby"] {
+        assert!(printed.contains(named), "{named}: {printed}");
+    }
 }

@@ -1,0 +1,112 @@
+//! Finds the rows of the source that the target would refuse: those that break a constraint which
+//! is marked valid, and texts that are not UTF-8.
+//!
+//! A foreign key is broken where its triggers were disabled. A check is broken if it depends on the
+//! time or a setting, or if a function of it was replaced. Other checks need no scan.
+
+use common::error::SqlError;
+use common::sqlstate::SqlState;
+use types::text::quoting::quote_literal;
+
+use super::Result;
+use super::check::Findings;
+use super::side::Side;
+use super::tables::RELATIONS;
+
+/// Each constraint and table to scan, the role that does so, and what follows FROM in a query of
+/// the broken rows. A check may call any role's code, so no superuser evaluates it.
+const SCANS: &str = r"
+    WITH RECURSIVE changeable AS (
+        SELECT conname, conrelid, contypid, pg_get_expr(conbin, conrelid) AS test FROM pg_constraint
+        WHERE contype = 'c' AND convalidated AND (conbin::text ~ 'SQLVALUEFUNCTION|COERCEVIAIO'
+            OR EXISTS (SELECT FROM regexp_matches(conbin::text, 'funcid (\d+)', 'g') m
+                JOIN pg_proc p ON p.oid = m[1]::oid WHERE provolatile <> 'i' OR p.oid >= 16384))),
+    typed AS (
+        SELECT attrelid, attname, t.oid AS own, typbasetype AS base FROM pg_attribute
+            JOIN pg_type t ON t.oid = atttypid WHERE typtype = 'd'
+        UNION ALL SELECT attrelid, attname, t.oid, typbasetype FROM typed
+            JOIN pg_type t ON t.oid = base WHERE typtype = 'd'),
+    stored AS (
+        SELECT c.oid, name, relkind, relowner::regrole,
+            coalesce((SELECT to_regrole('pg_read_all_data') FROM pg_roles r
+                WHERE r.oid = relowner AND rolsuper), relowner::regrole) AS reader,
+            CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || name AS own_rows
+        FROM {} WHERE relkind IN ('r', 'p'))
+    SELECT conname, name, reader, format('%s WHERE NOT (%s)', own_rows, test)
+    FROM changeable JOIN stored s ON s.oid = conrelid WHERE relkind = 'r'
+    UNION ALL
+    SELECT conname, name, reader, format('(SELECT %I::%s AS value FROM %s) v
+        WHERE NOT (%s)', attname, format_type(base, -1), own_rows, test)
+    FROM changeable JOIN typed ON own = contypid JOIN stored s ON s.oid = attrelid
+    WHERE relkind = 'r'
+    UNION ALL
+    SELECT conname, s.name, s.relowner, format('%s c WHERE %s
+        AND NOT EXISTS (SELECT FROM %s p WHERE %s)', s.own_rows, is_given, r.own_rows, is_equal)
+    FROM pg_constraint k JOIN stored s ON s.oid = conrelid JOIN stored r ON r.oid = confrelid,
+    LATERAL (
+        SELECT string_agg(format('c.%I IS DISTINCT FROM NULL', c.attname), ' AND '),
+            string_agg(format('p.%I OPERATOR(%s.%s) c.%I', p.attname, oprnamespace::regnamespace,
+                oprname, c.attname), ' AND ')
+        FROM unnest(conkey, confkey, conpfeqop) u (child, parent, equals)
+            JOIN pg_attribute c ON (c.attrelid, c.attnum) = (conrelid, child)
+            JOIN pg_attribute p ON (p.attrelid, p.attnum) = (confrelid, parent)
+            JOIN pg_operator o ON o.oid = equals) columns (is_given, is_equal)
+    WHERE contype = 'f' AND convalidated AND conparentid = 0
+        AND to_jsonb(k) ->> 'conperiod' IS DISTINCT FROM 'true'
+    ORDER BY 2, 1";
+
+pub(super) async fn check(source: &Side, found: &mut Findings) -> Result<()> {
+    let is_superuser = source.is_superuser().await?;
+    for [constraint, table, role, rows] in source.rows(&SCANS.replace("{}", RELATIONS)).await? {
+        source.execute("BEGIN").await?;
+        let is_broken = has_rows(source, &rows, &role, is_superuser).await;
+        source.execute("ROLLBACK").await?;
+        match is_broken {
+            Ok(false) => {}
+            Ok(true) => found.problem(
+                &format!("rows of {table} break {constraint}, although it is marked valid"),
+                "Repair them, or drop the constraint and add it again as NOT VALID.",
+            ),
+            Err(error) => found.warning(format!(
+                "A row of {table} that breaks {constraint} would stop the import. That cannot be \
+                 checked at {error}"
+            )),
+        }
+    }
+    if source.holds("SELECT current_setting('server_encoding') = 'SQL_ASCII'").await? {
+        check_texts(source, found).await?;
+    }
+    Ok(())
+}
+
+/// Looks in the open transaction, which must be rolled back. The code cannot write, and within a
+/// SECURITY DEFINER function it cannot change its role.
+async fn has_rows(source: &Side, rows: &str, role: &str, is_superuser: bool) -> Result<bool> {
+    let body = quote_literal(&format!("SELECT EXISTS (SELECT FROM {rows})"));
+    source
+        .change_schema(&format!(
+            "SET LOCAL check_function_bodies = off;
+            CREATE FUNCTION pg_temp.has_rows() RETURNS bool LANGUAGE sql SECURITY DEFINER AS {body};
+            ALTER FUNCTION pg_temp.has_rows() OWNER TO {role}"
+        ))
+        .await?;
+    if is_superuser {
+        source.execute(&format!("SET LOCAL SESSION AUTHORIZATION {role}")).await?;
+    }
+    source.execute("SET LOCAL search_path TO DEFAULT; SET TRANSACTION READ ONLY").await?;
+    source.holds("SELECT pg_temp.has_rows()").await
+}
+
+/// A database without an encoding stores any bytes.
+async fn check_texts(source: &Side, found: &mut Findings) -> Result<()> {
+    for table in source.relations("relkind = 'r'").await? {
+        let scan = format!("SELECT count(convert_to(ROW(t.*)::text, 'UTF8')) FROM ONLY {table} t");
+        match source.execute(&scan).await {
+            Err(error) if error.sqlstate() == SqlState::CHARACTER_NOT_IN_REPERTOIRE => {
+                found.problem(&format!("{table} has text that is not UTF-8"), "Convert it.");
+            }
+            scanned => scanned?,
+        }
+    }
+    Ok(())
+}
