@@ -9,6 +9,7 @@
 //! settings, replication slots, or uncommitted schema changes.
 
 pub mod tenancy;
+pub mod text_form;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use catalog::backup::tenancy::{Member, Tenancy};
+use catalog::backup::text_form::TextForm;
 use catalog::objects::{Column, Generated, Table};
 use catalog::state::CatalogState;
 use types::text::quoting::quote_ident;
@@ -80,10 +81,19 @@ pub(super) fn changed(member: &Member, column: &str, how: &str) -> BackupError {
 /// The columns of a past table whose values the member takes, under the same names. Refuses a table
 /// whose columns have changed, unless defaults cover the difference.
 pub(super) fn written_columns<'a>(table: &'a Table, member: &Member) -> Result<Vec<&'a Column>> {
+    if table.is_declaratively_partitioned() {
+        return Err(BackupError::Tenant(format!(
+            "table {} was declaratively partitioned at that moment, so its rows were in other \
+             tables. Nothing was changed",
+            qualified(member)
+        )));
+    }
     let mut written = Vec::new();
     for old in table.visible_columns() {
         let Some(new) = member.columns.iter().find(|new| new.name == old.name) else {
-            if old.generated == Some(Generated::Stored) {
+            let is_renamed =
+                table.oid == member.oid && member.columns.iter().any(|it| it.attnum == old.attnum);
+            if old.generated == Some(Generated::Stored) && !is_renamed {
                 continue;
             }
             return Err(changed(member, &old.name, "is gone"));
@@ -94,6 +104,9 @@ pub(super) fn written_columns<'a>(table: &'a Table, member: &Member) -> Result<V
         }
         if new.type_name != old.ty.without_typmod().display_name() {
             return Err(changed(member, &old.name, "has another type"));
+        }
+        if new.text_form.as_ref().is_some_and(|form| form.misreads(&TextForm::of(old.ty))) {
+            return Err(changed(member, &old.name, "would read its past values as others"));
         }
         written.push(old);
     }

@@ -10,6 +10,7 @@ use common::sqlstate::SqlState;
 use rpc::identity::ClusterId;
 use serde::{Deserialize, Serialize};
 
+use super::text_form::TextForm;
 use crate::objects::{Column, Generated, Table};
 use crate::state::CatalogState;
 
@@ -46,6 +47,9 @@ pub struct Written {
     pub name: String,
     /// Without its modifier.
     pub type_name: String,
+    /// Nodes of earlier releases do not say.
+    #[serde(default)]
+    pub text_form: Option<TextForm>,
     /// It has a default, or may be NULL.
     pub is_optional: bool,
 }
@@ -58,6 +62,7 @@ impl Written {
             attnum: column.attnum,
             name: column.name.clone(),
             type_name: column.ty.without_typmod().display_name(),
+            text_form: Some(TextForm::of(column.ty)),
             is_optional: column.default.is_some() || !column.not_null,
         };
         given.map(written).collect()

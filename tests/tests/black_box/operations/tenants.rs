@@ -191,6 +191,47 @@ fn a_rewind_restores_a_column_that_is_no_longer_generated() {
 }
 
 #[test]
+fn a_rewind_refuses_a_table_that_would_get_other_values() {
+    let (misread, like) = ("past values as others", "WITH (colocate_with = 'accounts')");
+    let retype = |to: &str| format!("ALTER TABLE accounts ALTER {to}");
+    let relabel = "ALTER TYPE mood RENAME VALUE 'sad' TO 'low'; ALTER TYPE mood ADD VALUE 'sad'";
+    let rename = "ALTER TABLE accounts ALTER g DROP EXPRESSION; ALTER TABLE accounts RENAME g TO h";
+    for (change, reason) in [
+        ("ALTER TYPE pair DROP ATTRIBUTE x, ADD ATTRIBUTE z int".to_owned(), Some(misread)),
+        ("ALTER TYPE pair RENAME ATTRIBUTE x TO z".to_owned(), None),
+        (relabel.to_owned(), Some(misread)),
+        (retype("n TYPE numeric(9, 2)"), Some(misread)),
+        (retype("n TYPE numeric"), None),
+        (retype("t TYPE time(0)"), Some(misread)),
+        (rename.to_owned(), Some("column \"g\" is gone")),
+        (
+            format!("DROP TABLE parts; CREATE TABLE parts (id int PRIMARY KEY) {like}"),
+            Some("declaratively partitioned"),
+        ),
+    ] {
+        let server = Server::new(1);
+        server.run(
+            "CREATE TYPE pair AS (x int, y int); CREATE TYPE mood AS ENUM ('sad', 'ok');
+            CREATE TABLE accounts (id int PRIMARY KEY, p pair, m mood[], n numeric(9, 4), t time,
+                g int GENERATED ALWAYS AS (id + 1) STORED) WITH (partitions = 2);
+            CREATE TABLE parts (id int) PARTITION BY RANGE (id);
+            CREATE TABLE part PARTITION OF parts DEFAULT",
+        );
+        server.run("INSERT INTO accounts VALUES (7, '(1,2)', '{sad}', 1.2345, '10:00:00.5')");
+        let rows = server.run("SELECT * FROM accounts");
+        server.back_up(&[]);
+        server.run("DELETE FROM accounts");
+        server.run(&change);
+        let (rewound, left) =
+            (rewind(&server, "accounts=7", &[]), server.run("SELECT * FROM accounts"));
+        match reason {
+            Some(reason) => assert!(rewound.unwrap_err().contains(reason), "{change}"),
+            None => assert_eq!(left, rows, "{change}: {rewound:?}"),
+        }
+    }
+}
+
+#[test]
 fn a_rewind_gives_no_table_the_rows_of_another() {
     let server = ledger(["debits", "credits"]);
     server.back_up(&[]);
