@@ -171,8 +171,12 @@ impl Backups {
     /// The backup that has a moment; without one, the last.
     pub(crate) fn covering(&self, micros: Option<i64>) -> Result<u32> {
         let Some(micros) = micros else { return Ok(self.latest) };
-        let found = self.manifests.iter().find(|(_, manifest)| {
-            (Self::first_micros(manifest)..=manifest.moment.micros).contains(&micros)
+        // After a clock was set back, the span of an earlier one may have a backup's own moment.
+        let own = self.manifests.iter().find(|(_, manifest)| manifest.moment.micros == micros);
+        let found = own.or_else(|| {
+            self.manifests.iter().find(|(_, manifest)| {
+                (Self::first_micros(manifest)..=manifest.moment.micros).contains(&micros)
+            })
         });
         found.map(|(number, _)| *number).ok_or_else(|| BackupError::NotCovered {
             moment: show_moment(micros),

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use bytes::Bytes;
 use catalog::backup::{Image, restored, state_of};
 use catalog::oracle::at_micros;
-use catalog::oracle::diary::uncertain_moments;
+use catalog::oracle::diary::{skipped_moments, uncertain_moments};
 use catalog::state::delta::Entry;
 use common::ids::{RelationId, Timestamp};
 use futures::stream::LocalBoxStream;
@@ -78,7 +78,8 @@ impl<'a> Past<'a> {
         let (before, last) =
             (chain.iter().nth_back(1).map(|backup| &backup.plan), &chain[chain.len() - 1].plan);
         let micros = until.unwrap_or(last.image.micros);
-        require_certain(last, micros)?;
+        let later = backups.manifests.iter().filter(|(other, _)| **other > number);
+        require_certain(last, micros, later.map(|(_, it)| it.moment.micros).min())?;
         let at = timestamp(last, micros);
         if backups.manifest(number)?.lost_before.is_some_and(|lost| at < lost) {
             return Err(BackupError::NotCovered {
@@ -202,12 +203,16 @@ impl<'a> Past<'a> {
 }
 
 /// Refuses a time within a backup for which [`timestamp`] might give an earlier or a later state.
-fn require_certain(plan: &Plan, micros: i64) -> Result<()> {
+/// `later` is the least time of the backups after it.
+fn require_certain(plan: &Plan, micros: i64, later: Option<i64>) -> Result<()> {
     let Some(after) = plan.after.as_ref().filter(|_| micros != plan.image.micros) else {
         return Ok(());
     };
     let notes = plan.history.iter().filter_map(|it| Some((it.at, it.clock.as_ref()?)));
-    let spans = uncertain_moments((after.micros, after.at), notes);
+    let mut spans = uncertain_moments((after.micros, after.at), notes.clone());
+    if let Some(later) = later {
+        spans.extend(skipped_moments(notes.map(|(_, note)| note), later));
+    }
     let Some(span) = spans.iter().find(|span| span.contains(&micros)) else { return Ok(()) };
     Err(BackupError::UncertainMoment {
         moment: show_moment(micros),

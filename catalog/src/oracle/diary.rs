@@ -185,6 +185,21 @@ pub fn uncertain_moments<'a>(
     spans
 }
 
+/// The times of day that an oracle has skipped by beginning with a clock that was ahead. From its
+/// own notes that looks like an outage. `later` is a time that was read after all of them.
+pub fn skipped_moments<'a>(
+    notes: impl Iterator<Item = &'a ClockNote>,
+    later: i64,
+) -> Vec<RangeInclusive<i64>> {
+    let skipped = |event: &ClockEvent| match *event {
+        ClockEvent::Began { micros, mark } if micros > later => {
+            Some(physical_micros(Timestamp(mark.0.saturating_sub(WINDOW)))..=micros)
+        }
+        ClockEvent::Began { .. } | ClockEvent::Set { .. } | ClockEvent::Unrecorded { .. } => None,
+    };
+    notes.flat_map(|note| &note.events).filter_map(skipped).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -83,6 +83,37 @@ fn a_restore_after_a_clock_was_set_gives_its_moment_or_refuses() {
 }
 
 #[test]
+fn a_backup_under_a_clock_that_was_ahead_passes_for_no_later_moment() {
+    let directory = directory();
+    let (switch, location) = (directory.path().join("switch"), directory.path().join("to"));
+    let source = SET_CLOCK.replace("SWITCH", switch.to_str().unwrap());
+    let mut nodes = Nodes::new(directory.path());
+    let node = nodes.declare(Role::Node, "a", &[]);
+    nodes.preload(node, &source.replace("SECONDS", "3000"));
+    nodes.start(node);
+    let address = nodes.address(node).clone();
+    let back_up = || {
+        outcome(operator(&address, &["backup", "--incremental", "--to"]).arg(&location)).unwrap();
+    };
+    let table = "CREATE TABLE t (k int, n int, PRIMARY KEY (k, n)) PARTITION BY HASH (k)";
+    run(&mut nodes.client(node), table);
+    back_up();
+    nodes.kill(node);
+    std::fs::write(&switch, "").unwrap();
+    nodes.start(node);
+    back_up();
+    nodes.kill(node);
+    std::fs::remove_file(&switch).unwrap();
+    nodes.start(node);
+    run(&mut nodes.client(node), "INSERT INTO t VALUES (1, 1)");
+    let moment = run(&mut nodes.client(node), "SELECT clock_timestamp()");
+    back_up();
+    let arguments = ["restore", "--key", "t=1", "--until", &moment, "--from"];
+    let error = outcome(operator(&address, &arguments).arg(&location)).unwrap_err();
+    assert!(error.contains("was not the time of day"), "{error}");
+}
+
+#[test]
 fn a_cluster_with_round_trips_of_300_ms_forms_and_fails_over() {
     let directory = directory();
     let mut nodes = Nodes::new(directory.path());
