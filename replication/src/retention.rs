@@ -3,6 +3,9 @@
 //! A receiver needs all entries after its snapshot, or it must get another one. So they are kept
 //! while the snapshot is on its way, and afterwards for as long as the receiver gains on the
 //! leader. A follower that only falls behind gets no such allowance.
+//!
+//! A transfer that the log has outgrown is ended. Another would have to follow it, and the pages
+//! that it reads cannot be used again for as long as it lasts.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +26,8 @@ struct Receiver {
     /// It needs the entries after this index.
     has: u64,
     sent_bytes: u64,
+    /// The entries after its snapshot were too many to keep.
+    is_outrun: bool,
     /// Once the snapshot is installed.
     catching_up: Option<CatchingUp>,
 }
@@ -45,7 +50,13 @@ pub(crate) struct Kept {
 impl Retention {
     /// Notes that a snapshot is sent which Raft takes to end at that index.
     pub(crate) fn begin(&mut self, to: u64, index: u64) {
-        self.0.insert(to, Receiver { has: index, sent_bytes: 0, catching_up: None });
+        let receiver = Receiver { has: index, sent_bytes: 0, is_outrun: false, catching_up: None };
+        self.0.insert(to, receiver);
+    }
+
+    /// Whether the log no longer continues the snapshot that is being sent.
+    pub(crate) fn is_outrun(&self, to: u64) -> bool {
+        self.0.get(&to).is_some_and(|receiver| receiver.is_outrun)
     }
 
     pub(crate) fn note_sent(&mut self, to: u64, bytes: usize) {
@@ -85,7 +96,11 @@ impl Retention {
         });
         let after = self.0.values().map(|receiver| receiver.has).min()?;
         let sent_bytes = self.0.values().map(|receiver| receiver.sent_bytes).max()?;
-        Some(Kept { after, bytes_max: usual_bytes * SENDING_FACTOR + sent_bytes })
+        let bytes_max = usual_bytes * SENDING_FACTOR + sent_bytes;
+        for receiver in self.0.values_mut().filter(|receiver| receiver.catching_up.is_none()) {
+            receiver.is_outrun |= backlog(receiver.has) > bytes_max;
+        }
+        Some(Kept { after, bytes_max })
     }
 }
 
@@ -104,6 +119,19 @@ mod tests {
             retention.review(100, |_| Some(round * taken), backlog).is_some()
         };
         (0..1_000).take_while(is_kept).count()
+    }
+
+    #[test]
+    fn a_transfer_ends_when_the_log_has_outgrown_it() {
+        let mut retention = Retention::default();
+        retention.begin(2, 0);
+        retention.note_sent(2, 50);
+        for (backlog, is_outrun) in [(1_650, false), (1_651, true), (1_650, true)] {
+            retention.review(100, |_| None, |_| backlog);
+            assert_eq!(retention.is_outrun(2), is_outrun, "{backlog}");
+        }
+        retention.begin(2, 1_651);
+        assert!(!retention.is_outrun(2));
     }
 
     #[test]

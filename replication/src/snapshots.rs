@@ -113,6 +113,9 @@ async fn transfer(link: &Link, vote: Vote) -> Result<SnapshotResponse<Types>, Re
         (export, chunk) =
             blocking(move || export.next_chunk().map(|chunk| (export, chunk))).await?;
         let Some(bytes) = chunk else { break };
+        if link.network.links.retention.lock().is_outrun(link.to) {
+            return Err(Report::internal("the group is written faster than its copy is sent"));
+        }
         sent += bytes.len();
         link.network.links.retention.lock().note_sent(link.to, bytes.len());
         link.send::<()>(Message::Chunk { transfer, number, bytes }, WRITE_WAIT).await?;

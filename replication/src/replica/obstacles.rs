@@ -27,6 +27,9 @@ use crate::timing::{BLOCKED, HEARTBEAT, PROMISE_MAX, PROMISE_MIN, SYNC_MAX};
 
 /// For how long a leader must have both an obstacle and a successor.
 const PATIENCE: Duration = Duration::from_millis(1_200);
+/// A write or sync that has taken this long hangs, even if no commit waits for it yet. Its node's
+/// journal cannot be trimmed meanwhile.
+const HUNG: Duration = Duration::from_secs(30);
 /// How long the members have to elect another leader, beside their promises and their latency.
 const ELECTION_WAIT: Duration = Duration::from_secs(2);
 /// The first rest, and the longest. They begin again with the first after a quiet time as long as
@@ -73,13 +76,16 @@ impl Replica {
         let (store, applied) = (&self.machine.store, self.machine.applied());
         let standstill = self.vigil.lock().standstill(applied, self.log.last_id());
         let (reading, writing) = store.longest_calls(self.stored());
-        // A long write, as that of a checkpoint, matters only if commits wait for it.
+        // A long write, as that of a checkpoint, matters sooner if commits wait for it.
         let is_full = || self.engine().is_some_and(|engine| !engine.has_room(&[]));
         let is_waited_for = standstill > BLOCKED;
         if store.journal().is_stalled() || (is_waited_for && store.journal().is_blocked()) {
             return Some(Obstacle::Journal);
         }
-        if reading > BLOCKED || (writing > BLOCKED && (is_waited_for || is_full())) {
+        if reading > BLOCKED
+            || writing > HUNG
+            || (writing > BLOCKED && (is_waited_for || is_full()))
+        {
             return Some(Obstacle::Files);
         }
         let is_overdue = is_waited_for && !is_full() && self.is_overdue(applied, standstill);
