@@ -215,7 +215,7 @@ fn needs_schema_lease(
 }
 
 /// Runs a job's statement. A change keeps the privileges on tables that it was bound with, but the
-/// defaults, checks and triggers of its table run as that table's owner.
+/// defaults, checks, triggers and rules of its table run as that table's owner.
 async fn run_for_owner(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
@@ -223,8 +223,11 @@ async fn run_for_owner(
     kind: transaction_control::StatementKind,
     origin: Origin,
 ) -> Result<StatementResult, Report> {
-    let written = prepared.bound.statement.written_tables().flatten();
-    let Some(table) = written.and_then(|mut tables| tables.pop()) else {
+    let table = match &prepared.bound.statement {
+        BoundStatement::Rules(rules) => Some(rules.relation),
+        other => other.written_tables().flatten().and_then(|mut tables| tables.pop()),
+    };
+    let Some(table) = table else {
         return run(session, prepared, parameters, kind, origin).await;
     };
     let session = &mut *AsOwner::in_job(session, table)?;

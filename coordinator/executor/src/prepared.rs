@@ -4,6 +4,7 @@
 //! The [`Binding`] outlives changes of the catalog that do not concern it (the statement cache); a
 //! [`Prepared`] pairs it with one state to run against.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -14,6 +15,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use common::user_types::LookupLog;
+use compiler::accesses::{AccessKind, Accesses};
 use compiler::bound::{Bound, BoundRules, BoundStatement, OutputColumn};
 use logical::LogicalQuery;
 use parking_lot::Mutex;
@@ -124,7 +126,7 @@ impl Binding {
         let point = if has_triggers { None } else { PointPlan::plan(&bound, view, &settings)? };
         let has_consequences =
             has_triggers || foreign_keys::concerns(&bound.statement, view, &settings)?;
-        let denied = privileges::refusal(view.state(), session.role(), &bound.accesses);
+        let denied = privileges::refusal(view.state(), session.role(), &needed(statement, &bound));
         let denied =
             denied.or_else(|| session.settings.restricted_view(view.state(), &bound.accesses));
         let denied =
@@ -214,6 +216,16 @@ impl Binding {
     }
 }
 
+/// The accesses that need a privilege. Filling the table of CREATE TABLE AS needs none.
+fn needed<'a>(statement: &ParsedStatement, bound: &'a Bound) -> Cow<'a, Accesses> {
+    let mut accesses = Cow::Borrowed(&bound.accesses);
+    if let Some(filled) = statement.names.as_ref().and_then(|names| names.filled_table()) {
+        let own = (filled, AccessKind::Insert);
+        accesses.to_mut().relations.retain(|access| (access.relation, access.kind) != own);
+    }
+    accesses
+}
+
 /// 55000 for a statement that would read a materialized view without data.
 fn unpopulated(bound: &Bound) -> Option<Report> {
     let runs = !matches!(bound.statement, BoundStatement::Explain { analyze: false, .. });
@@ -268,23 +280,6 @@ impl Prepared {
             }
         };
         Ok(Self::new(Arc::clone(&self.view), binding))
-    }
-
-    /// Lets a statement that [`Self::bind`] has just returned write rows whoever may not: what it
-    /// reads is still looked at.
-    pub fn allow_insert(&mut self, session: &SessionState) {
-        if let Some(binding) =
-            Arc::get_mut(&mut self.binding).filter(|binding| binding.denied.is_some())
-        {
-            binding
-                .bound
-                .accesses
-                .relations
-                .retain(|access| access.kind != compiler::accesses::AccessKind::Insert);
-            binding.denied =
-                privileges::refusal(self.view.state(), session.role(), &binding.bound.accesses)
-                    .or_else(|| unpopulated(&binding.bound));
-        }
     }
 
     /// The same with rows filled into the plans of the statement.

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use ::functions::effects::has_part;
 use binder::schema::{RowPolicy, RowSecurity};
 use catalog::objects::policies::Policy;
 use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
@@ -19,7 +20,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use compiler::accesses::{Access, AccessKind, Accesses};
-use compiler::bound::Bound;
+use compiler::bound::{Bound, BoundStatement, ConflictAction};
 use datafusion::logical_expr::Expr;
 use logical::LogicalQuery;
 
@@ -250,6 +251,14 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
             .find(|(refused, taken)| *refused == name && (taken == types || rest.contains("any")));
         found = found.take().or_else(|| called.map(|(refused, _)| denied("function", refused)));
     };
+    for expr in beside_plans(&bound.statement) {
+        has_part(expr, |part| {
+            if let Expr::ScalarFunction(call) = part {
+                look(call.func.name());
+            }
+            false
+        });
+    }
     let mut in_plan = |plan: &mut LogicalQuery| {
         plan.query().has_part(|part| {
             match part {
@@ -268,6 +277,29 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
     };
     let Ok(()) = bound.statement.clone().for_each_plan(&mut in_plan);
     found
+}
+
+/// The expressions of a statement that may be in none of its plans.
+fn beside_plans(statement: &BoundStatement) -> Vec<&Expr> {
+    let mut all: Vec<&Expr> =
+        statement.returning().into_iter().flat_map(|list| &list.expressions).collect();
+    match statement {
+        BoundStatement::Insert(insert) => {
+            let action = insert.on_conflict.as_ref().map(|conflict| &conflict.action);
+            if let Some(ConflictAction::Update { assignments, filter, .. }) = action {
+                all.extend(assignments.iter().map(|(_, value)| value).chain(filter));
+            }
+        }
+        BoundStatement::Parts(parts) => {
+            let own = parts.parts.iter().map(|part| &part.statement);
+            all.extend(own.chain([&*parts.main]).flat_map(beside_plans));
+        }
+        BoundStatement::Rules(rules) => all.extend(rules.steps.iter().flat_map(beside_plans)),
+        BoundStatement::Explain { statement, .. } => all.extend(beside_plans(statement)),
+        BoundStatement::Call(call) => all.push(&call.call),
+        _ => {}
+    }
+    all
 }
 
 /// 42501 for a routine that a role may not run.

@@ -154,7 +154,7 @@ impl TargetTable {
         let visible: Arc<[usize]> = table.visible_columns().map(|c| position(c.attnum)).collect();
         let names: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
-        let reader = LazyCell::new(|| settings.for_definition());
+        let reader = LazyCell::new(|| definition_settings(state, table, settings));
         let mut calls_routines = false;
         let mut compile = |stored: &Stored, ty: SqlType| {
             let bound =
@@ -556,6 +556,21 @@ fn checked_positions(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
         index.columns.iter().map(|column| column.attnum).chain(index.include.iter().copied())
     });
     attnums.map(position).collect()
+}
+
+/// What a table's expressions are bound with. Jobs share the result with clients, and must change
+/// their role for another role's function in a superuser's table, so that is not inlined.
+fn definition_settings(
+    state: &CatalogState,
+    table: &Table,
+    settings: &SessionSettings,
+) -> SessionSettings {
+    let is_of_superuser = |object: Oid| state.is_superuser(state.owner(object));
+    let mut named = table.checks.iter().flat_map(|check| check.expression.named());
+    let mut reader = settings.for_definition();
+    reader.runs_as_owner |= is_of_superuser(table.oid)
+        && named.any(|object| state.routine(object).is_some() && !is_of_superuser(object));
+    reader
 }
 
 /// The options of a statement; `None` will do for a table without such constraints.

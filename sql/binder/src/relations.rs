@@ -42,8 +42,10 @@ impl Binder<'_> {
             match name.single().filter(|_| self.is_own).and_then(|it| by_oid(&it.name, usual)) {
                 Some((oid, rows)) => (self.catalog.relation_of(oid), rows),
                 None => {
-                    let found =
-                        self.search(name, |schema, name| self.catalog.relation(schema, name))?;
+                    let hidden = name.single().and_then(|_| self.names?.filled_table());
+                    let found = self.search(name, |schema, name| {
+                        self.catalog.relation(schema, name).filter(|it| Some(it.oid) != hidden)
+                    })?;
                     if let [.., schema, _] = name.0.as_slice() {
                         self.refuse_temporary_of_others(&name.parts())?;
                         self.refuse_barred(self.settings.schema_meant(&schema.name))

@@ -222,6 +222,8 @@ pub struct BoundParts {
 /// What rules have made of an INSERT, an UPDATE or a DELETE.
 #[derive(Clone, Debug)]
 pub struct BoundRules {
+    /// The table or view that has the rules.
+    pub relation: Oid,
     pub change: AccessKind,
     /// They run in order, and each sees what those before it have done.
     pub steps: Vec<BoundStatement>,

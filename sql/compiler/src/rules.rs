@@ -119,7 +119,8 @@ impl Compiler<'_> {
         let RuleRows { rows, without_target } =
             self.rule_rows.take().ok_or_else(|| Report::internal("a rule has no rows"))?;
         let rows = self.with_generated(changed_rows(&info, change, rows, 0), &info)?;
-        let bound = BoundRules { change, steps: Vec::new(), counted: None, returned: None };
+        let bound =
+            BoundRules { relation, change, steps: Vec::new(), counted: None, returned: None };
         let mut all = Rewriting { info, change, rows, without_target, bound };
         for rule in &rules {
             self.add_actions(&mut all, rule, returning.as_ref())?;

@@ -2,9 +2,11 @@
 //! it stands in.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use common::composites::RowType;
 use common::error::Report;
+use common::ids::Oid;
 use common::types::SqlType;
 
 /// What a name stands for.
@@ -50,6 +52,49 @@ pub trait Names: Debug + Send + Sync {
     /// Whether the statement is made of a stored definition, which no setting has a say in.
     fn is_definition(&self) -> bool {
         false
+    }
+    /// The table of CREATE TABLE AS, if the statement fills it. That needs no privilege, and a name
+    /// without a schema means what it meant before the table existed.
+    fn filled_table(&self) -> Option<Oid> {
+        None
+    }
+}
+
+/// The names of the statement that fills the table of CREATE TABLE AS.
+#[derive(Debug)]
+pub struct Filling {
+    pub table: Oid,
+    /// Those of the program that it stands in.
+    pub own: Option<Arc<dyn Names>>,
+}
+
+impl Names for Filling {
+    fn find(&self, parts: &[String]) -> Result<Option<NamedValue>, Report> {
+        self.own.as_ref().map_or(Ok(None), |own| own.find(parts))
+    }
+
+    fn rows(&self, name: &str) -> Option<RowType> {
+        self.own.as_ref()?.rows(name)
+    }
+
+    fn cursor(&self, name: &str) -> Option<String> {
+        self.own.as_ref()?.cursor(name)
+    }
+
+    fn preference(&self) -> Preference {
+        self.own.as_ref().map_or(Preference::Column, |own| own.preference())
+    }
+
+    fn has_parameters(&self) -> bool {
+        self.own.as_ref().is_some_and(|own| own.has_parameters())
+    }
+
+    fn is_definition(&self) -> bool {
+        self.own.as_ref().is_some_and(|own| own.is_definition())
+    }
+
+    fn filled_table(&self) -> Option<Oid> {
+        Some(self.table)
     }
 }
 

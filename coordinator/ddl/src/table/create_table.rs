@@ -22,6 +22,7 @@ use syntax::statement::Statement;
 use syntax::table::create;
 use syntax::table::create::{CreateTable, TableContents, TableElement, TableSource};
 use syntax::table::partition_clause::PartitionClause;
+use syntax::variables::Filling;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
@@ -58,8 +59,8 @@ pub(crate) async fn execute(
         _ => create,
     };
     match (define(session, prepared, create, None).await?, create.query()) {
-        (Some(_), Some(query)) => {
-            let filled = fill(session, prepared, create, query, parameters).await?;
+        (Some(table), Some(query)) => {
+            let filled = fill(session, prepared, (create, table), query, parameters).await?;
             // The table does not depend on its sources, so their changes matter only to a failure.
             if let Some(changes) = &session.schema_changes {
                 changes.validate_statement();
@@ -372,21 +373,27 @@ fn parameter_types(prepared: &Prepared) -> Vec<Option<SqlType>> {
 async fn fill(
     session: &mut SessionState,
     prepared: &Prepared,
-    create: &CreateTable,
+    (create, table): (&CreateTable, Oid),
     query: &Query,
     parameters: &[Datum],
 ) -> Result<StatementResult, Report> {
     if create.contents.as_ref().is_some_and(|contents| !contents.with_data) {
         return Ok(StatementResult::Command("CREATE TABLE AS".into()));
     }
+    // The search path may lead to another table of the same name.
+    let state = session.state();
+    let name = state.table(table).and_then(|table| {
+        let schema = state.schema(table.schema)?;
+        Some(ObjectName::new([&schema.name, &table.name]))
+    });
+    let name = name.ok_or_else(|| missing_relation(&create.name))?;
     // Changes in WITH stand before the whole statement.
     let mut source = query.clone();
     let with = source.with.take_if(|with| with.queries.iter().any(|it| it.query.is_dml()));
-    let insert = Query { with, ..source.inserted(create.name.clone(), Vec::new(), None) };
+    let insert = Query { with, ..source.inserted(name, Vec::new(), None) };
     let parsed = prepared.statement.with_statement(Statement::Query(Box::new(insert)));
-    let mut insert = Prepared::bind(session, &parsed, parameter_types(prepared))?;
-    insert.allow_insert(session);
-    let insert = Arc::new(insert);
+    let parsed = parsed.with_names(Arc::new(Filling { table, own: parsed.names.clone() }));
+    let insert = Arc::new(Prepared::bind(session, &parsed, parameter_types(prepared))?);
     let inserted =
         executor::execute::execute(session, &insert, parameters.to_vec(), Origin::Nested);
     match Box::pin(inserted).await? {

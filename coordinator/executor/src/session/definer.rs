@@ -17,6 +17,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use catalog::objects::routines::Routine;
+use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -44,6 +45,15 @@ pub fn prepare_as_server(
     statement: &ParsedStatement,
     declared: Vec<Option<SqlType>>,
 ) -> Result<Arc<Prepared>, Report> {
+    prepare_as(session, Identity::bootstrap("postgres"), statement, declared)
+}
+
+fn prepare_as(
+    session: &mut SessionState,
+    role: Identity,
+    statement: &ParsedStatement,
+    declared: Vec<Option<SqlType>>,
+) -> Result<Arc<Prepared>, Report> {
     /// Restores the session's role, also when binding is interrupted.
     struct Elevated<'a>(&'a mut SessionState, SessionRoles);
     impl Drop for Elevated<'_> {
@@ -52,21 +62,31 @@ pub fn prepare_as_server(
         }
     }
     let roles = session.settings.roles().clone();
-    session.settings.set_roles(roles.with_definer(Identity::bootstrap("postgres")));
+    session.settings.set_roles(roles.with_definer(role));
     let elevated = Elevated(session, roles);
     elevated.0.prepare(statement, declared)
 }
 
-/// Binds a statement again, with the privileges that it was bound with.
+/// Binds a running statement again, for the role that it was bound for. Its names may mean other
+/// objects by now, so it fails if that role may not run it.
 pub(crate) fn prepare_again(
     session: &mut SessionState,
     prepared: &Prepared,
 ) -> Result<Arc<Prepared>, Report> {
     let declared = prepared.bound.parameters.iter().copied().map(Some).collect();
-    match prepared.role == session.role() {
-        true => session.prepare(&prepared.statement, declared),
-        false => prepare_as_server(session, &prepared.statement, declared),
-    }
+    let again = if prepared.role == session.role() {
+        session.prepare(&prepared.statement, declared)?
+    } else {
+        let role = identity(&session.state(), prepared.role)?;
+        prepare_as(session, role, &prepared.statement, declared)?
+    };
+    again.denied.clone().map_or(Ok(again), Err)
+}
+
+fn identity(state: &CatalogState, role: Oid) -> Result<Identity, Report> {
+    let missing =
+        || Report::new(SqlState::UNDEFINED_OBJECT, format!("role with OID {role} does not exist"));
+    Ok(Identity::of(state.role(role).ok_or_else(missing)?))
 }
 
 /// Gives the session the privileges of an object's owner, until [`leave`].
@@ -99,6 +119,20 @@ impl<'a> AsOwner<'a> {
         let depth = is_superuser_job(session).then(|| act(session, table, false)).transpose()?;
         Ok(Self { session, outer, _depth: depth })
     }
+
+    /// The same for one row of a job's statement, which may go to another role's partition or child
+    /// of a superuser's table.
+    pub(crate) fn for_row(session: &'a mut SessionState, table: Oid) -> Result<Self, Report> {
+        let is_of_other = is_superuser_job(session) && {
+            let state = session.state();
+            !state.is_superuser(state.owner(table))
+        };
+        if is_of_other {
+            return Self::in_job(session, table);
+        }
+        let outer = session.entered.len();
+        Ok(Self { session, outer, _depth: None })
+    }
 }
 
 impl Deref for AsOwner<'_> {
@@ -129,10 +163,7 @@ pub fn is_superuser_job(session: &SessionState) -> bool {
 fn act(session: &mut SessionState, object: Oid, is_restricted: bool) -> Result<Depth, Report> {
     let depth = session.calls.deeper()?;
     let state = session.state();
-    let owner = state.owner(object);
-    let missing =
-        || Report::new(SqlState::UNDEFINED_OBJECT, format!("role with OID {owner} does not exist"));
-    let owner = Identity::of(state.role(owner).ok_or_else(missing)?);
+    let owner = identity(&state, state.owner(object))?;
     let is_job = is_superuser_job(session);
     let is_restricted = is_restricted || (is_job && !owner.is_superuser);
     save(session, is_restricted || is_job);

@@ -22,6 +22,7 @@ use crate::read::local_rows::PlanInputs;
 use crate::routine_calls::expression::session_config;
 use crate::routine_calls::{answering, with_calls};
 use crate::session::SessionState;
+use crate::session::definer::AsOwner;
 
 /// How many passed inputs a check remembers, and the size of the largest.
 const PASSED_MAX: usize = 4_096;
@@ -62,6 +63,7 @@ impl<'a> RowChecks<'a> {
         visible: &mut [Datum],
     ) -> Result<(), Report> {
         let target = &member.target;
+        let session = &mut *AsOwner::for_row(session, target.table.oid)?;
         self.generate_and_admit(session, member, kind, visible).await?;
         let options = session.check_options(target);
         answering(session, target, |format| target.check(visible, format, options.as_ref())).await
@@ -76,6 +78,7 @@ impl<'a> RowChecks<'a> {
         visible: &mut [Datum],
     ) -> Result<(), Report> {
         let target = &member.target;
+        let session = &mut *AsOwner::for_row(session, target.table.oid)?;
         self.generate_and_admit(session, member, &RowCheckKind::Updated, visible).await?;
         let options = session.check_options(target);
         answering(session, target, |format| {

@@ -1,9 +1,12 @@
 //! The settings that a role's sessions in a database begin with.
 
+use std::sync::Arc;
+
 use catalog::state::CatalogState;
 use common::ids::Oid;
 
 use super::Settings;
+use super::registry::definition;
 use crate::session_roles::SessionRoles;
 
 /// The settings that a job does not take from a role or a database: they would stop it, or change
@@ -37,20 +40,33 @@ impl Settings {
     /// Gives a job what a client of a role would begin with, before it runs that role's code. What
     /// the job has set itself stays, except for the search path.
     pub fn begin_as(&mut self, state: &CatalogState, role: Oid, database: Oid) {
-        self.enter_database(state, database);
         // A default was valid when it became one.
         let _ = self.restore_default("search_path");
+        // What is stored for the superuser for whom the job acts does not concern that client.
+        for (name, _) in stored_settings(state, self.roles.session().oid, database) {
+            let name = Self::canonical_name(&name);
+            let is_gone =
+                !self.is_of_job(&name) && Arc::make_mut(&mut self.defaults).remove(&name).is_some();
+            if is_gone && definition(&name).is_some() {
+                let _ = self.restore_default(&name);
+            }
+        }
+        self.enter_database(state, database);
         for (name, value) in stored_settings(state, role, database) {
             let name = Self::canonical_name(&name);
-            let is_kept = OF_JOB.contains(&name.as_str())
-                || SessionRoles::is_setting(&name)
-                || self.timeouts.named(&name).is_some()
-                || self.values.contains_key(&name);
-            if !is_kept {
+            if !self.is_of_job(&name) {
                 // A client also goes on without one that has become invalid, and its login logs it.
                 let _ = self.set_default(&name, &value);
             }
         }
+    }
+
+    /// Whether a job keeps its value of the setting with this canonical name.
+    fn is_of_job(&mut self, name: &str) -> bool {
+        OF_JOB.contains(&name)
+            || SessionRoles::is_setting(name)
+            || self.timeouts.named(name).is_some()
+            || self.values.contains_key(name)
     }
 }
 

@@ -2,7 +2,9 @@
 //!
 //! The rows arrive as texts in a temporary table, and only those that differ are deleted and
 //! inserted. So an old row that breaks a NOT VALID constraint stays. A function of the table's
-//! owner does that, because a constraint or an index may call that role's code.
+//! owner does that, because a constraint or an index may call that role's code. An index build
+//! calls the function, because PostgreSQL then lets that code leave nothing for the superuser's
+//! session to run, such as a held cursor or a deferred trigger.
 
 use futures::{SinkExt, TryStreamExt};
 use types::text::quoting::quote_literal;
@@ -42,13 +44,22 @@ pub(super) async fn replace_rows(
                 GRANT SELECT ON pg_temp.incoming TO {owner};
                 CREATE FUNCTION pg_temp.merge_incoming() RETURNS void LANGUAGE sql
                     SECURITY DEFINER AS {body};
-                ALTER FUNCTION pg_temp.merge_incoming() OWNER TO {owner}"
+                ALTER FUNCTION pg_temp.merge_incoming() OWNER TO {owner};
+                CREATE FUNCTION pg_temp.merge_once(int) RETURNS bool LANGUAGE plpgsql IMMUTABLE
+                    AS 'BEGIN PERFORM pg_temp.merge_incoming(); RETURN true; END';
+                ALTER FUNCTION pg_temp.merge_once(int) OWNER TO {owner};
+                CREATE TEMPORARY TABLE once AS SELECT 1 AS n;
+                ALTER TABLE pg_temp.once OWNER TO {owner}"
             ))
             .await?;
         let rows = fetch(name, table, target, source).await?;
         source.execute("ANALYZE pg_temp.incoming").await?;
-        source.run_user_code("SELECT pg_temp.merge_incoming()").await?;
-        let drop = "DROP FUNCTION pg_temp.merge_incoming(); DROP TABLE pg_temp.incoming";
+        // PostgreSQL 17 and later build an index under a search path of their own.
+        let build = "ALTER FUNCTION pg_temp.merge_incoming() SET search_path FROM CURRENT;
+            CREATE INDEX ON pg_temp.once (pg_temp.merge_once(n))";
+        source.run_user_code(build).await?;
+        let drop = "DROP TABLE pg_temp.once, pg_temp.incoming;
+            DROP FUNCTION pg_temp.merge_once(int), pg_temp.merge_incoming()";
         source.change_schema(drop).await?;
         say(&format!("Copied {rows} rows of {name} back."))?;
     }

@@ -15,12 +15,13 @@ const CODE: &str = "
     CREATE ROLE app LOGIN; GRANT CREATE ON SCHEMA public TO app; CREATE SCHEMA own AUTHORIZATION app;
     ALTER ROLE app SET search_path = own, public; ALTER ROLE app SET app.tenant = 'blue';
     ALTER ROLE app SET statement_timeout = 1; ALTER ROLE app SET default_transaction_read_only = on;
-    SET LOCAL ROLE app;
+    ALTER ROLE postgres SET app.is_admin = on; SET LOCAL ROLE app;
     CREATE FUNCTION own.who() RETURNS text LANGUAGE plpgsql
         AS $$ BEGIN RETURN concat_ws(' ', current_user, session_user, current_setting('app.tenant')); END $$;
     CREATE FUNCTION tested(n int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS $$ BEGIN
         IF current_setting('application_name') = 'tests' THEN RETURN n; END IF;
         IF who() <> 'app app blue' THEN RAISE 'runs as %', who(); END IF;
+        IF current_setting('app.is_admin', true) = 'on' THEN RAISE 'has more settings'; END IF;
         BEGIN PERFORM set_config('session_authorization', 'postgres', false); RAISE 'escaped';
         EXCEPTION WHEN insufficient_privilege THEN RETURN n; END;
     END $$;
@@ -135,6 +136,39 @@ fn a_subscription_runs_code_as_the_owner_of_each_table() {
         run(&mut source, &changes.replace('@', table));
     }
     await_rows(&mut server.client(), rows, "2|5|appappapp|NULL 3|3|appappapp|NULL");
+}
+
+#[test]
+fn rules_and_partitions_beside_a_superusers_table_run_as_their_owner() {
+    let server = Server::new(2);
+    server.run(
+        "CREATE ROLE app; CREATE TABLE seen (who text); GRANT INSERT ON seen TO app;
+        CREATE TABLE ruled (id int); ALTER TABLE ruled OWNER TO app;
+        CREATE RULE note AS ON INSERT TO ruled DO ALSO INSERT INTO seen VALUES (session_user);
+        CREATE TABLE whole (id int); CREATE TABLE part (CHECK (session_user = 'app')) INHERITS (whole);
+        ALTER TABLE part OWNER TO app",
+    );
+    let mut command = server.client();
+    run(&mut command, "SET partita.run_as_owner = on");
+    for statement in ["INSERT INTO ruled VALUES (1)", "INSERT INTO part VALUES (1)"] {
+        run(&mut command, statement);
+    }
+    run(&mut command, "UPDATE whole SET id = 2");
+    assert_eq!(run(&mut command, "SELECT who, id, session_user FROM seen, part"), "app|2|postgres");
+}
+
+#[test]
+fn a_check_that_a_client_has_compiled_still_changes_a_jobs_role() {
+    let server = Server::new(1);
+    server.run(
+        "CREATE ROLE app; CREATE FUNCTION who() RETURNS text LANGUAGE sql STABLE
+            AS 'SELECT session_user::text'; ALTER FUNCTION who() OWNER TO app;
+        CREATE TABLE signed (name text CHECK (name = who()))",
+    );
+    let mut command = server.client();
+    run(&mut command, "INSERT INTO signed VALUES ('postgres')");
+    run(&mut command, "SET partita.run_as_owner = on");
+    run(&mut command, "INSERT INTO signed VALUES ('app')");
 }
 
 #[test]

@@ -293,3 +293,22 @@ fn a_cutover_goes_on_if_the_source_cannot_subscribe() {
     assert!(has_succeeded, "{printed}");
     assert_equal(&mut pair.source, &mut pair.target, &SHOP_TABLES);
 }
+
+#[test]
+fn a_check_leaves_nothing_for_the_superuser_of_a_rollback_to_run() {
+    // The trigger keeps the source from following, so the rollback copies the row.
+    let schema = "CREATE FUNCTION is_confined() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+            IF to_regnamespace('partita') IS NOT NULL THEN RETURN true; END IF;
+            EXECUTE 'DECLARE held CURSOR WITH HOLD FOR SELECT 1'; RETURN false;
+            EXCEPTION WHEN insufficient_privilege THEN RETURN true; END $$;
+        CREATE TABLE kept (id int PRIMARY KEY CHECK (public.is_confined()));
+        CREATE FUNCTION idle() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+        CREATE TRIGGER idle AFTER INSERT ON kept FOR EACH ROW EXECUTE FUNCTION idle();
+        CREATE ROLE keeper; ALTER TABLE kept ENABLE ALWAYS TRIGGER idle, OWNER TO keeper";
+    let mut moving = Move::new(programs(), schema);
+    moving.succeed(&[]);
+    moving.succeed(&["--cutover"]);
+    run(&mut moving.pair.target, "INSERT INTO kept VALUES (1)");
+    moving.succeed(&["--rollback"]);
+    assert_eq!(run(&mut moving.pair.source, "TABLE kept"), "1");
+}
