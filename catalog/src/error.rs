@@ -80,6 +80,8 @@ pub enum CatalogError {
     OutOfIds,
     #[error("composite type {0} cannot be made a member of itself")]
     MemberOfItself(String),
+    #[error("the types of \"{0}\" are nested too deeply, or have too many parts")]
+    TooComplexTypes(String),
     #[error("a transaction is committing its schema changes")]
     Preparing,
     #[error("worker {0} runs an earlier release, which has no backups")]
@@ -168,6 +170,7 @@ impl SqlError for CatalogError {
             Self::Storage { .. } | Self::Damaged { .. } => SqlState::DATA_CORRUPTED,
             Self::Format { .. } | Self::Mismatch(_) => MISMATCH,
             Self::MemberOfItself(_) => SqlState::INVALID_TABLE_DEFINITION,
+            Self::TooComplexTypes(_) => SqlState::STATEMENT_TOO_COMPLEX,
             Self::OutOfIds | Self::TooManyPlans(_) | Self::TooManyHolds(_) => {
                 SqlState::PROGRAM_LIMIT_EXCEEDED
             }

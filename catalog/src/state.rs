@@ -72,6 +72,7 @@ use crate::objects::{
 };
 use crate::state::contents::Contents;
 use crate::state::derived::Derived;
+pub use crate::state::row_types::check_proposed_types;
 use crate::state::terms::Term;
 
 /// The schema that exists from the beginning, with PostgreSQL's oid for it.

@@ -24,6 +24,7 @@ use crate::ids::Oid;
 use crate::interned::{Definition, Fnv, Interned, Pool};
 use crate::ranges::RangeKind;
 use crate::row::{RowError, RowReader, encode_values};
+use crate::tasks::interrupt::{self, Interrupted};
 use crate::type_aliases::{REFCURSOR, TypeAlias};
 use crate::types::{SCALARS, Scalar, SqlType};
 
@@ -35,6 +36,10 @@ const RECORD_ARRAY: Oid = Oid(2287);
 const ROW_TYPE: u32 = 1 << 30;
 /// The array type over a relation's row type.
 const ROW_TYPE_ARRAY: u32 = 1 << 31;
+/// The most [parts](Extent::parts) of the fields of an anonymous row.
+const ANONYMOUS_PARTS_MAX: usize = 2_000_000;
+/// So many labels of an enum count as one part.
+const LABELS_PER_PART: usize = 8;
 
 /// A column of a row type.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -65,11 +70,16 @@ pub struct RowDefinition {
 pub type RowType = Interned<RowDefinition>;
 
 impl RowDefinition {
-    /// The shape of an anonymous row.
+    /// The shape of an anonymous row. One with too many parts ends the statement with 54001.
     pub fn anonymous(columns: impl IntoIterator<Item = (String, SqlType)>) -> Self {
         let attribute =
             |(name, ty)| Attribute { name, ty, domain: None, dropped: false, collation: None };
-        let attributes = columns.into_iter().map(attribute).collect();
+        let attributes: Vec<_> = columns.into_iter().map(attribute).collect();
+        let parts = Extent::of(attributes.iter().map(|it| it.ty), ANONYMOUS_PARTS_MAX).parts;
+        if parts > ANONYMOUS_PARTS_MAX {
+            interrupt::end(Interrupted::TooDeep);
+        }
+        interrupt::ticks(parts);
         Self {
             oid: RECORD,
             array_oid: RECORD_ARRAY,
@@ -92,6 +102,54 @@ impl RowDefinition {
     /// A column by name, with its position.
     pub fn named(&self, name: &str) -> Option<(usize, &Attribute)> {
         self.visible().find(|(_, attribute)| attribute.name == name)
+    }
+}
+
+/// The size of types with all the definitions inside them. A definition is walked and serialized
+/// wherever it occurs, so each level of rows in rows can double the work.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Extent {
+    /// How deep the definitions are nested.
+    pub levels: usize,
+    /// The fields, elements and labels of all occurrences.
+    pub parts: usize,
+}
+
+impl Extent {
+    /// That of some types together. Counting stops beyond `parts_max`.
+    pub fn of(types: impl IntoIterator<Item = SqlType>, parts_max: usize) -> Self {
+        let at = |level: usize| {
+            move |ty: SqlType| {
+                let has_definition = ty.scalar.is_made() || ty.scalar.range_kind().is_some();
+                has_definition.then_some((ty.scalar, level))
+            }
+        };
+        let mut pending: Vec<_> = types.into_iter().filter_map(at(1)).collect();
+        let mut extent = Self::default();
+        while extent.parts <= parts_max
+            && let Some((scalar, level)) = pending.pop()
+        {
+            let inside = at(level + 1);
+            extent.levels = extent.levels.max(level);
+            extent.parts += match scalar {
+                Scalar::Row(of) => {
+                    let attributes = &of.definition().attributes;
+                    pending.extend(attributes.iter().map(|it| it.ty).filter_map(inside));
+                    attributes.len()
+                }
+                Scalar::Array(of) => {
+                    pending.extend(inside(of.definition().base));
+                    1
+                }
+                Scalar::Range(kind) | Scalar::Multirange(kind) => {
+                    pending.extend(inside(kind.element()));
+                    1
+                }
+                Scalar::Enum(of) => of.definition().labels.len() / LABELS_PER_PART,
+                _ => 0,
+            };
+        }
+        extent
     }
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn apply_all<'a>(
         apply_one(next, change)?;
         drops |= change.drops_owned_object();
     }
+    row_types::check_extents(next, &start)?;
     statistics::forget_dropped(next, &start);
     if drops {
         roles::forget_dropped(next, &start);

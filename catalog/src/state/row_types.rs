@@ -1,9 +1,9 @@
 //! The row types of relations, and what becomes of tables, indexes and types when a type gets a new
-//! definition.
+//! definition. An object is stored with all the definitions of its types, so their size is limited.
 
 use std::sync::Arc;
 
-use common::composites::{Attribute, RowDefinition, RowType, row_type_oids};
+use common::composites::{Attribute, Extent, RowDefinition, RowType, row_type_oids};
 use common::ids::Oid;
 use common::ranges::{RangeKind, RangeType};
 use common::type_aliases::TypeAlias;
@@ -12,11 +12,19 @@ use common::user_types::{RelationType, UserType, UserTypeKind};
 use types::text::quoting::quote_ident as quote;
 
 use crate::error::CatalogError;
-use crate::objects::routines::RoutineType;
+use crate::objects::routines::{Routine, RoutineType};
 use crate::objects::{IndexScope, Table, View};
-use crate::state::collection::Collection;
+use crate::state::changes::Change;
+use crate::state::collection::{Collection, Difference};
 use crate::state::contents::Contents;
 use crate::state::terms::Term;
+
+/// A row in a row takes four levels of MessagePack, of which 1,024 can be read.
+const LEVELS_MAX: usize = 240;
+/// The most [parts](Extent::parts) of the types of one object.
+const PARTS_MAX: usize = 200_000;
+/// The same in a proposal, which may concern an object that an earlier release has stored.
+const PROPOSED_PARTS_MAX: usize = 10 * PARTS_MAX;
 
 /// The row type of a table or view, to be made when it is first asked for.
 pub(crate) fn of_relation(contents: &Contents, oid: Oid) -> Option<RelationType> {
@@ -273,4 +281,96 @@ fn renew_routines(next: &mut Contents, new: Renewed) {
             }
         });
     }
+}
+
+/// An object that is stored with types.
+trait Typed {
+    fn name(&self) -> &str;
+
+    fn types(&self) -> impl Iterator<Item = SqlType>;
+
+    fn check_extent(&self, levels_max: usize, parts_max: usize) -> Result<(), CatalogError> {
+        let Extent { levels, parts } = Extent::of(self.types(), parts_max);
+        if levels > levels_max || parts > parts_max {
+            return Err(CatalogError::TooComplexTypes(self.name().to_owned()));
+        }
+        Ok(())
+    }
+}
+
+impl Typed for UserType {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn types(&self) -> impl Iterator<Item = SqlType> {
+        std::iter::once(self.value_type())
+    }
+}
+
+impl Typed for Table {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn types(&self) -> impl Iterator<Item = SqlType> {
+        self.columns.iter().map(|column| column.ty)
+    }
+}
+
+impl Typed for View {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn types(&self) -> impl Iterator<Item = SqlType> {
+        self.columns.iter().map(|(_, ty)| *ty)
+    }
+}
+
+impl Typed for Routine {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn types(&self) -> impl Iterator<Item = SqlType> {
+        let all = self.arguments.iter().map(|argument| &argument.ty).chain([&self.result]);
+        all.filter_map(|ty| match ty {
+            RoutineType::Value(ty) => Some(*ty),
+            RoutineType::Pseudo(_) => None,
+        })
+    }
+}
+
+/// Refuses a state in which the types of an object have passed the limits. An object that was
+/// beyond them before can still be changed.
+pub(crate) fn check_extents(next: &Contents, start: &Contents) -> Result<(), CatalogError> {
+    fn check<T: Typed>(
+        next: &Collection<Oid, T>,
+        start: &Collection<Oid, T>,
+    ) -> Result<(), CatalogError> {
+        let checked = |object: &Arc<T>| object.check_extent(LEVELS_MAX, PARTS_MAX);
+        for Difference { old, new, .. } in next.differences(start) {
+            if old.is_none_or(|old| checked(old).is_ok()) {
+                new.map_or(Ok(()), checked)?;
+            }
+        }
+        Ok(())
+    }
+    check(&next.types, &start.types)?;
+    check(&next.tables, &start.tables)?;
+    check(&next.views, &start.views)?;
+    check(&next.routines, &start.routines)
+}
+
+/// Refuses changes whose types are too large to be sent to the catalog, which checks them exactly.
+pub fn check_proposed_types(changes: &[Change]) -> Result<(), CatalogError> {
+    let (levels, parts) = (usize::MAX, PROPOSED_PARTS_MAX);
+    changes.iter().try_for_each(|change| match change {
+        Change::CreateType(ty) | Change::AlterType(ty) => ty.check_extent(levels, parts),
+        Change::CreateTable(table) | Change::AlterTable(table) => table.check_extent(levels, parts),
+        Change::PutView(view) => view.check_extent(levels, parts),
+        Change::PutRoutine(routine) => routine.check_extent(levels, parts),
+        _ => Ok(()),
+    })
 }

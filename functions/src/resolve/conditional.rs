@@ -10,6 +10,7 @@ use common::types::Scalar;
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::arrow::compute::interleave;
 use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{ColumnarValue, Expr, ScalarFunctionArgs};
@@ -28,6 +29,9 @@ use crate::resolve::{
     Subscript, array_constructor, binary_operator, call, cast, literal, subscript,
 };
 use crate::typed_expr::TypedExpr;
+
+/// A COALESCE with more parts than this is merged into the one that it is an argument of.
+const REPEATED_PARTS_MAX: usize = 64;
 
 /// `WHEN hold(x) THEN held()` is `WHEN x IS NOT NULL THEN x` with `x` computed once. A CASE
 /// computes a THEN right after its WHEN, for just the rows for which that holds; being volatile,
@@ -108,7 +112,7 @@ fn coalesce(cx: &ExprContext<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
         );
         return Ok(TypedExpr { expr, ty, decimal, collation });
     }
-    let branches = args.into_iter().map(|a| {
+    let branches = args.into_iter().flat_map(alternatives).map(|a| {
         if a.expr.is_volatile() {
             let form =
                 Expr::Literal(ScalarValue::try_from(&a.arrow()).unwrap_or(ScalarValue::Null), None);
@@ -129,6 +133,28 @@ fn coalesce(cx: &ExprContext<'_>, args: Vec<TypedExpr>) -> Result<TypedExpr> {
         else_expr: Some(Box::new(last.expr)),
     };
     Ok(TypedExpr { expr: Expr::Case(case), ty, decimal, collation })
+}
+
+/// The arguments of a large COALESCE, or else the value itself. Each level would otherwise say all
+/// the levels inside it twice.
+fn alternatives(value: TypedExpr) -> Vec<TypedExpr> {
+    let Expr::Case(Case { expr: None, when_then_expr: branches, else_expr: Some(last) }) =
+        &value.expr
+    else {
+        return vec![value];
+    };
+    let mut parts = 0;
+    let is_large = value.expr.exists(|_| {
+        parts += 1;
+        Ok(parts > REPEATED_PARTS_MAX)
+    });
+    let is_coalesce =
+        branches.iter().all(|(when, then)| matches!(&**when, Expr::IsNotNull(it) if it == then));
+    if !is_large.unwrap_or(false) || !is_coalesce || value.expr.is_volatile() {
+        return vec![value];
+    }
+    let all = branches.iter().map(|(_, then)| then).chain([last]);
+    all.map(|expr| TypedExpr { expr: Expr::clone(expr), ..value }).collect()
 }
 
 fn nullif(cx: &ExprContext<'_>, left: &TypedExpr, right: &TypedExpr) -> Result<TypedExpr> {

@@ -1,9 +1,11 @@
 //! Plans to bytes and back: `datafusion-proto`, with our leaves and our functions.
 
 use crate::distributed::exchange::{ExchangeExec, Sent};
+use crate::distributed::scatter::ScatterExec;
 use crate::exec::coordinator_only::is_bound_to_coordinator;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr};
 use datafusion::physical_plan::aggregates::AggregateExec;
 use std::sync::{Arc, LazyLock};
 
@@ -41,6 +43,9 @@ pub fn decode(bytes: &[u8], context: &TaskContext) -> Result<Arc<dyn ExecutionPl
 /// The first byte of an encoded exchange. No scan begins with it, since MessagePack does not use
 /// it.
 const EXCHANGE: u8 = 0xc1;
+/// How deep the messages of a fragment's operators and expressions may be nested. Protobuf reads
+/// 100 levels; the rest is for sort keys, aggregates, types, and the operators that a join adds.
+const MESSAGE_LEVELS_MAX: usize = 84;
 
 #[derive(Serialize, Deserialize)]
 struct EncodedScan {
@@ -171,8 +176,12 @@ fn unknown(name: &str) -> DataFusionError {
     DataFusionError::Internal(format!("the fragment names an unknown function {name}"))
 }
 
-/// Whether an expression of the operator can be computed by the coordinator only.
+/// Whether an expression of the operator can be computed by the coordinator only, or a fragment
+/// with the operator on top would be too deep to be decoded.
 pub(super) fn needs_coordinator(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
+    if is_too_deep(plan)? {
+        return Ok(true);
+    }
     let mut found = match plan.downcast_ref::<AggregateExec>() {
         Some(aggregate) => {
             !aggregate.aggr_expr().iter().all(|call| knows_aggregate(call.fun().name()))
@@ -186,4 +195,79 @@ pub(super) fn needs_coordinator(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
         })
     })?;
     Ok(found)
+}
+
+/// An operator or an expression is a message in a message. The fragments of scatters take their
+/// places.
+fn is_too_deep(plan: &Arc<dyn ExecutionPlan>) -> Result<bool> {
+    let (mut pending, mut found) = (vec![(plan, 2)], false);
+    while !found && let Some((node, levels)) = pending.pop() {
+        if let Some(scatter) = node.downcast_ref::<ScatterExec>() {
+            pending.push((scatter.fragment(), levels));
+            continue;
+        }
+        found = levels > MESSAGE_LEVELS_MAX;
+        node.apply_expressions(&mut |expr| {
+            found = found || is_too_deep_below(expr, levels);
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        pending.extend(node.children().into_iter().map(|child| (child, levels + 2)));
+    }
+    Ok(found)
+}
+
+fn is_too_deep_below(expr: &Arc<dyn PhysicalExpr>, above: usize) -> bool {
+    let operator = |part: &Arc<dyn PhysicalExpr>| Some(*part.downcast_ref::<BinaryExpr>()?.op());
+    let mut pending = vec![(expr, above + 2)];
+    while let Some((part, levels)) = pending.pop() {
+        if levels > MESSAGE_LEVELS_MAX {
+            return true;
+        }
+        // Each branch of CASE is one more message, and a chain of one operator is a flat list.
+        let step = if part.downcast_ref::<CaseExpr>().is_some() { 3 } else { 2 };
+        let own = operator(part);
+        for (at, operand) in part.children().into_iter().enumerate() {
+            let is_chained = at == 0 && own.is_some() && own == operator(operand);
+            pending.push((operand, if is_chained { levels } else { levels + step }));
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow::datatypes::{DataType, Field, Schema};
+    use datafusion::physical_expr::expressions::{Column, NotExpr};
+    use datafusion::physical_plan::empty::EmptyExec;
+    use datafusion::physical_plan::filter::FilterExec;
+
+    use super::*;
+
+    /// So many filters, each with so many negations.
+    fn filtered(filters: usize, negations: usize) -> Arc<dyn ExecutionPlan> {
+        let schema = Schema::new(vec![Field::new("a", DataType::Boolean, true)]);
+        let mut condition: Arc<dyn PhysicalExpr> = Arc::new(Column::new("a", 0));
+        for _ in 0..negations {
+            condition = Arc::new(NotExpr::new(condition));
+        }
+        let mut plan: Arc<dyn ExecutionPlan> = Arc::new(EmptyExec::new(Arc::new(schema)));
+        for _ in 0..filters {
+            plan = Arc::new(FilterExec::try_new(Arc::clone(&condition), plan).unwrap());
+        }
+        plan
+    }
+
+    #[test]
+    fn what_cannot_be_decoded_stays_at_the_coordinator() {
+        let deep = [(1, 60, false), (60, 0, false), (30, 30, false)];
+        for (filters, negations, is_sent) in [(1, 40, true), (41, 0, true)].into_iter().chain(deep)
+        {
+            common::tasks::stack::guarded(|| {
+                let plan = filtered(filters, negations);
+                assert_eq!(needs_coordinator(&plan).unwrap(), !is_sent);
+                let decoded = decode(&encode(&plan).unwrap(), &TaskContext::default());
+                assert_eq!(decoded.is_ok(), is_sent);
+            });
+        }
+    }
 }

@@ -4,8 +4,8 @@
 //! the statement computes its changes again, at most [`ATTEMPTS_MAX`] times.
 
 use catalog::objects::{PartitionMap, Table};
-use catalog::state::CatalogState;
 use catalog::state::changes::Change;
+use catalog::state::{CatalogState, check_proposed_types};
 use catalog::{format_12, format_14};
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
@@ -28,6 +28,7 @@ pub(crate) async fn propose(
 ) -> Result<Option<CatalogVersion>, Report> {
     format_12::require_support(&session.state(), changes)?;
     format_14::require_support(&session.state(), changes)?;
+    check_proposed_types(changes)?;
     type_usage::check(session, &session.state(), changes)?;
     let changes = with_owners(session, &session.state(), changes);
     if let Some(own) = &session.schema_changes {

@@ -1,7 +1,8 @@
 //! The limits on the size and the height of a compiled expression.
 //!
 //! Neither follows from the text. COALESCE, CASE and the checks of domains repeat their operands,
-//! so each level can double an expression, and the bodies of functions replace their calls.
+//! so each level can double an expression, and the bodies of functions replace their calls. In a
+//! change through views, a column stands for all that the views beneath compute for it.
 
 use common::sqlstate::SqlState;
 use common::tasks::interrupt;
@@ -31,7 +32,8 @@ impl Compiler<'_> {
     /// numbers the nodes.
     pub(super) fn check_extent(&self, kind: &Kind, compiled: &Expr, step: usize) -> Result<()> {
         match kind {
-            Kind::Constant(_) | Kind::Parameter(..) | Kind::Column(_) => return Ok(()),
+            Kind::Constant(_) | Kind::Parameter(..) => return Ok(()),
+            Kind::Column(_) if matches!(compiled, Expr::Column(_)) => return Ok(()),
             Kind::Operator(..) | Kind::And(_) | Kind::Or(_)
                 if !step.is_multiple_of(OPERATORS_PER_MEASUREMENT) =>
             {
