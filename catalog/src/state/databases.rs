@@ -6,8 +6,10 @@
 //! the state that is its database's ([`CatalogState::of_database`]), in which there is nothing
 //! else.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
+use common::composites::row_type_oids;
 use common::ids::Oid;
 
 use crate::error::CatalogError;
@@ -130,7 +132,14 @@ impl CatalogState {
             .filter(|oid| own.knows(**oid))
             .map(|oid| Ok((*oid, own.renumbered(oid)?)));
         let sequences = sequences.collect::<Result<_, CatalogError>>()?;
-        Ok(DatabaseCopy { oid: database.oid, changes, tables, sequences, next: own.next() })
+        let mut objects = own.oids();
+        let relations = tables.iter().map(|(old, _)| *old).chain(views.values().map(|it| it.oid));
+        for old in relations.filter(|old| own.knows(*old)) {
+            let (from, to) = (row_type_oids(old), row_type_oids(own.renumbered(&old)?));
+            objects.extend([(from.0, to.0), (from.1, to.1)]);
+        }
+        let next = own.next();
+        Ok(DatabaseCopy { oid: database.oid, changes, tables, sequences, objects, next })
     }
 
     /// Adds the changes that copy the schemas, and the objects that tables may depend on.
@@ -215,6 +224,8 @@ pub struct DatabaseCopy {
     pub tables: Vec<(Oid, Oid)>,
     /// Each sequence, and its copy.
     pub sequences: Vec<(Oid, Oid)>,
+    /// Each object, and its copy.
+    pub objects: HashMap<Oid, Oid>,
     /// The first number that was not needed.
     pub next: u64,
 }

@@ -47,6 +47,12 @@ impl Numbers {
         self.0.borrow().new.contains_key(&u64::from(old.0))
     }
 
+    /// The oids that were renumbered, with their new numbers.
+    pub(crate) fn oids(&self) -> HashMap<Oid, Oid> {
+        let oid = |number: &u64| u32::try_from(*number).ok().map(Oid);
+        self.0.borrow().new.iter().filter_map(|(old, new)| oid(old).zip(oid(new))).collect()
+    }
+
     /// Gives an object of the system's range a new number too.
     pub(crate) fn give(&self, old: Oid) {
         let given = &mut *self.0.borrow_mut();

@@ -2,7 +2,7 @@
 //! module for the object.
 //!
 //! The statements that apply to many kinds of object are here too: `drop`, `drop_owned`,
-//! `alter_relation` and `rename`.
+//! `alter_relation` and `rename`. `create` keeps the constants of CREATE TABLE AS EXECUTE.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ use crate::index::create_index;
 use crate::permissions::statement_checks;
 use crate::role::roles;
 use crate::routine::routines;
-use crate::table::{create_table, repartition::split_merge, truncate};
+use crate::table::{repartition::split_merge, truncate};
 use crate::user_type::type_statements;
 use crate::view::{materialized, views};
 use crate::{
@@ -36,6 +36,7 @@ use crate::{
 };
 
 mod alter_relation;
+mod create;
 mod drop;
 mod drop_owned;
 
@@ -212,7 +213,7 @@ async fn execute_open(
 ) -> Result<StatementResult, Report> {
     match tree {
         Statement::CreateTable(create) => {
-            Box::pin(create_table::execute(session, prepared, create, parameters)).await
+            Box::pin(create::table(session, prepared, create, parameters)).await
         }
         Statement::CreateIndex(create) => Box::pin(create_index::execute(session, create)).await,
         Statement::AlterTable(alter) => Box::pin(alter_relation::execute(session, alter)).await,

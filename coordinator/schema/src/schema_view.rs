@@ -256,6 +256,7 @@ impl SchemaView {
             is_primary: u.is_primary && table.timing_of(u).is_none(),
             // ON CONFLICT finds an exclusion constraint by its name alone.
             attnums: if u.is_exclusion() { Vec::new() } else { u.columns.clone() },
+            collations: u.columns.iter().map(|attnum| table.column(*attnum)?.collation).collect(),
             expressions: Vec::new(),
             predicate: None,
         });
@@ -277,6 +278,7 @@ impl SchemaView {
                 name: i.name.clone(),
                 is_primary: false,
                 attnums: i.columns.iter().map(|c| c.attnum).collect(),
+                collations: i.columns.iter().map(|c| c.collation_in(table)).collect(),
                 expressions: i
                     .columns
                     .iter()

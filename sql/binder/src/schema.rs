@@ -162,6 +162,8 @@ pub struct UniqueKey {
     pub is_primary: bool,
     /// 0 for an expression.
     pub attnums: Vec<i16>,
+    /// For each of `attnums`, the collation that the key names, or else that of the column.
+    pub collations: Vec<Option<Collation>>,
     /// The expressions, in order.
     pub expressions: Vec<Stored>,
     /// The condition on the rows for which it holds.

@@ -89,6 +89,8 @@ pub(crate) struct Compiler<'a> {
     pub(crate) locking: RefCell<Vec<BoundLocking>>,
     /// The locking query that is compiled next shows the keys of its rows after its columns.
     pub(crate) with_row_keys: Cell<bool>,
+    /// The expression must be immutable, so a JSON path in it knows no time zone and no DateStyle.
+    pub(crate) wants_immutable: bool,
     /// The views, and the relations of rules, that are being compiled, the innermost last. `None`
     /// is a view that has the current role's privileges in place of its owner's.
     pub(crate) owners: RefCell<Vec<Option<common::ids::Oid>>>,
@@ -171,6 +173,7 @@ impl<'a> Compiler<'a> {
             locked_items: RefCell::default(),
             locking: RefCell::default(),
             with_row_keys: Cell::new(false),
+            wants_immutable: false,
             steps_left: Cell::new(STEPS_MAX + length),
             expansions: Cell::new(0),
             depth: Rc::default(),

@@ -11,6 +11,7 @@ use common::user_types::extensions::Extension;
 use functions::context::{ExprContext, ParameterTypes, SessionSettings};
 use functions::resolve;
 use functions::resolve::routines::choose_operator;
+use functions::routines::RoutineType;
 use tree::Operator;
 use types::text::quoting::quote_ident;
 use types::value::text_output::to_text;
@@ -50,9 +51,22 @@ impl Printer<'_> {
                 .types
                 .value_type(Oid(*oid))
                 .map(|ty| self.type_name(ty.without_typmod())),
+            (Datum::Oid(oid), Scalar::Regproc) => Some(self.routine_name(Oid(*oid)))
+                .filter(|_| self.settings.routines.by_oid(Oid(*oid)).is_some()),
+            (Datum::Oid(oid), Scalar::Regprocedure) => self.routine_signature(Oid(*oid)),
             _ => self.search_object(value, ty),
         };
         named.unwrap_or_else(|| to_text(value, ty, &self.settings.format))
+    }
+
+    /// A user-defined function with the types of its arguments.
+    fn routine_signature(&self, oid: Oid) -> Option<String> {
+        let parameters = self.settings.routines.by_oid(oid)?.parameters.iter();
+        let types = parameters.map(|parameter| match &parameter.ty {
+            RoutineType::Value(ty) => self.type_name(ty.without_typmod()),
+            RoutineType::Polymorphic(name) => name.clone(),
+        });
+        Some(format!("{}({})", self.routine_name(oid), types.collect::<Vec<_>>().join(",")))
     }
 
     /// The name of a text search configuration or dictionary, with its schema if the search path

@@ -15,6 +15,7 @@ use crate::ast::{Expr, ObjectName, Query, TypeName};
 use crate::legacy::unmark;
 use crate::lexer::Origin;
 use crate::parser::{Parser, parse_all};
+use crate::statement::routine::{RoutineName, routine_name};
 use crate::statement::{self, Statement};
 use crate::table::create;
 use crate::variables::Names;
@@ -133,6 +134,11 @@ pub fn parse_statements(text: &str) -> Result<Vec<ParsedStatement>, Report> {
 /// Parses the name of a type.
 pub fn parse_type(text: &str) -> Result<TypeName, Report> {
     parse_all(text, Origin::Parameter, |parser| parser.type_name())
+}
+
+/// Parses the name of a function, which its arguments' types may follow.
+pub fn parse_routine_name(text: &str) -> Result<RoutineName, Report> {
+    parse_all(text, Origin::Parameter, routine_name)
 }
 
 /// Parses an expression that a client has given in a string.

@@ -1,14 +1,18 @@
 //! CREATE DATABASE from a template: copies its objects under new ids, and its rows, in one
 //! transaction.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
+use catalog::objects::Table;
 use catalog::objects::databases::Database;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use catalog::state::databases::DatabaseCopy;
+use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
+use common::types::SqlType;
 use executor::session::SessionState;
 use functions::context::SessionSettings;
 use rpc::catalog_api::SequenceCall;
@@ -37,7 +41,7 @@ pub(super) async fn copy(
     let source = DatabaseView::new(session, source);
     let target = renew_indexes(session, &made).await?;
     for (old, new) in &made.tables {
-        copy_rows(session, (&source, *old), (&target, *new)).await?;
+        copy_rows(session, (&source, *old), (&target, *new), &made.objects).await?;
     }
     Ok(())
 }
@@ -148,6 +152,7 @@ async fn copy_rows(
     session: &mut SessionState,
     (source, old): (&DatabaseView, Oid),
     (target, new): (&DatabaseView, Oid),
+    objects: &HashMap<Oid, Oid>,
 ) -> Result<(), Report> {
     let missing = || Report::internal("a table that is copied has gone");
     let from = source.view.target_table(old, &source.settings)?.ok_or_else(missing)?;
@@ -162,6 +167,7 @@ async fn copy_rows(
         let entries = RowBatches::of(original.destination(), from.version);
         copy_entries(session, entries, copy, to.version).await?;
     }
+    let keeps_values = !computed.is_empty() || has_bounds_on_objects(state, &to.table);
     let wait = session.lock_wait();
     let mut pieces = RowBatches::new(&from);
     loop {
@@ -170,8 +176,23 @@ async fn copy_rows(
             return Ok(());
         }
         let mut writes = WriteSet::default();
-        for (key, row) in rows {
-            to.add_insert(&mut writes, key, &from.decode(&row)?)?;
+        for (mut key, row) in rows {
+            let (mut row, mut is_changed) = (from.decode(&row)?, false);
+            let values = row.iter_mut().zip(from.row_types.iter());
+            for (value, _) in values.filter(|(_, ty)| names_objects(**ty)) {
+                *value = renumbered(value, objects, &mut is_changed)?;
+            }
+            if is_changed && keeps_values {
+                return Err(Report::unsupported(format!(
+                    "copying object identifiers in the partition bounds or beside the function \
+                     indexes of table \"{}\"",
+                    to.table.name
+                )));
+            }
+            if is_changed {
+                key = to.key(&row)?;
+            }
+            to.add_insert(&mut writes, key, &row)?;
         }
         // They reference what they have referenced in the template.
         writes.take_events();
@@ -179,4 +200,35 @@ async fn copy_rows(
             return Err(Report::internal("a row of the template is there twice"));
         }
     }
+}
+
+/// Whether a type is `regclass` or one of its relatives, or an array of one.
+fn names_objects(ty: SqlType) -> bool {
+    matches!(ty.scalar, common::object_name!())
+}
+
+/// Whether a table is a partition whose bounds, or those above it, are values of such a type.
+fn has_bounds_on_objects(state: &CatalogState, table: &Table) -> bool {
+    let parent = |table: &Table| state.table_ref(*table.parents.first()?);
+    std::iter::successors(parent(table), |table| parent(table)).any(|table| {
+        let mut columns = table.partition_key.iter().flat_map(|key| &key.columns);
+        columns.any(|attnum| table.column(*attnum).is_some_and(|it| names_objects(it.ty)))
+    })
+}
+
+/// A value of such a type that names the copies of its objects.
+fn renumbered(
+    value: &Datum,
+    objects: &HashMap<Oid, Oid>,
+    is_changed: &mut bool,
+) -> Result<Datum, Report> {
+    Ok(match value {
+        Datum::Array(all) => Datum::Array(all.try_map(|it| renumbered(it, objects, is_changed))?),
+        Datum::Oid(old) => {
+            let new = objects.get(&Oid(*old)).map_or(*old, |new| new.0);
+            *is_changed |= new != *old;
+            Datum::Oid(new)
+        }
+        _ => value.clone(),
+    })
 }

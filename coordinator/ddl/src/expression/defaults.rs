@@ -1,6 +1,7 @@
 //! Checks of column defaults and generation expressions.
 
 use binder::definitions::to_store;
+use binder::expr::type_name::name_of;
 use catalog::objects::{Column, Generated};
 use common::definitions::Stored;
 use common::error::{ErrorKind, Report, SqlError};
@@ -23,8 +24,12 @@ pub(crate) fn stored_default(
     ty: SqlType,
     context: &DdlContext,
 ) -> Result<Stored, Report> {
+    let names_routine = !ty.is_array && matches!(ty.scalar, Scalar::Regproc | Scalar::Regprocedure);
     let tree = match ty == Scalar::Regclass.into() && matches!(expr.kind, Kind::Literal(_)) {
         true => with_oids(&expr.clone().cast(stored_expression::regclass()), context)?,
+        false if names_routine && expr.as_string().is_some() => {
+            with_oids(&expr.clone().cast(name_of(ty)?), context)?
+        }
         false => with_oids(expr, context)?,
     };
     let refused = |what: &str| {
@@ -78,7 +83,7 @@ pub(crate) fn check_generated(
         let Some((_, tree)) = written.iter().find(|(name, _)| *name == column.name) else {
             continue;
         };
-        let bound = compiler::bind_expression(tree, &names, column.ty, settings)
+        let bound = compiler::bind_generation(tree, &names, column.ty, settings)
             .map_err(|e| naming_column(e.report(), "generation", &column.name, column.ty))?;
         if visit::has_query(tree) {
             let message = "cannot use subquery in column generation expression";

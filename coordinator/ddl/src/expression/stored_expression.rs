@@ -7,18 +7,21 @@ use common::definitions::Stored;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use functions::context::{ParameterTypes, SessionSettings};
+use functions::resolve::function_exists;
 use printer::Printer;
 use schema::built_in::lookup;
 use schema::sync_index::stored_columns;
 use syntax::ast::visit::{self, changing::Node};
 use syntax::ast::{Argument, Expr, Kind, Literal, ObjectName, TypeName};
+use syntax::statement::routine::RoutineWord;
 
 use crate::lookup::context::DdlContext;
+use crate::lookup::signatures::find_routine;
 
-/// From this protocol on, nodes read the user-defined type in a stored `regtype` constant.
-const REGTYPE_PROTOCOL: u32 = 17;
+/// From this protocol on, nodes read the user-defined type or function in a stored constant.
+const OBJECT_CONSTANTS_PROTOCOL: u32 = 17;
 
-/// A tree with oids in place of the names of relations and user-defined types in its constants.
+/// A tree with oids in place of the names of relations, types and functions in its constants.
 pub(crate) fn with_oids<T: Clone + Node>(tree: &T, context: &DdlContext) -> Result<T, Report> {
     let mut tree = tree.clone();
     visit::try_change(&mut tree, |part| with_oid(part, context))?;
@@ -62,7 +65,7 @@ pub(super) fn regclass() -> TypeName {
 }
 
 /// Replaces the name with the oid in `nextval('name')` and its relatives, and in
-/// `'name'::regclass` and `'name'::regtype`.
+/// casts of a name to `regclass`, `regtype`, `regproc` and `regprocedure`.
 fn with_oid(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
     let is_regclass = |ty: &TypeName| ty.built_in_name() == Some("regclass") && !ty.is_array;
     match &mut part.kind {
@@ -82,7 +85,7 @@ fn with_oid(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
         Kind::Cast(value, ty)
             if ty.built_in_name() == Some("regtype")
                 && !ty.is_array
-                && context.state.all_speak(REGTYPE_PROTOCOL) =>
+                && context.state.all_speak(OBJECT_CONSTANTS_PROTOCOL) =>
         {
             if let Kind::Literal(Literal::String(text)) = &mut value.kind
                 && let Ok(name) = syntax::parse::parse_type(text)
@@ -90,6 +93,21 @@ fn with_oid(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
                 && context.state.user_types().by_either_oid(named.oid()).is_some()
             {
                 *text = named.oid().to_string();
+            }
+        }
+        Kind::Cast(value, ty)
+            if matches!(ty.built_in_name(), Some("regproc" | "regprocedure"))
+                && !ty.is_array
+                && context.state.all_speak(OBJECT_CONSTANTS_PROTOCOL) =>
+        {
+            if let Kind::Literal(Literal::String(text)) = &mut value.kind
+                && let Ok(name) = syntax::parse::parse_routine_name(text)
+                && name.arguments.is_some() == (ty.built_in_name() == Some("regprocedure"))
+                && let Ok(found) = find_routine(context, RoutineWord::Function, &name)
+                && (name.name.single().is_none()
+                    || !function_exists(&found.name, context.settings.types.extensions()))
+            {
+                *text = found.oid.to_string();
             }
         }
         Kind::Call(call) if is_of_sequence(&call.name) => {

@@ -7,12 +7,13 @@ use common::sqlstate::SqlState;
 use common::user_types::extensions::Extensions;
 use functions::resolve;
 use syntax::ast::{self, Ident};
-use tree::{Arbiter, Body, Expr, Insert, InsertedRows, OnConflict, Span, TargetColumn};
+use tree::{Arbiter, Body, Expr, Insert, InsertedRows, Kind, OnConflict, Span, TargetColumn};
 
 use super::Changed;
 use crate::context::Binder;
 use crate::dml::assignments::Destination;
 use crate::error::{BindError, Result};
+use crate::expr::collation::named_collation;
 use crate::query::{check_length, open_columns};
 use crate::relations::{relation_entry, relation_item};
 use crate::schema::RelationInfo;
@@ -158,7 +159,13 @@ impl Binder<'_> {
                 )
             })
         };
-        let elements = elements.iter().map(element).collect::<Result<_>>()?;
+        let collated = |written: &ast::IndexElement| -> Result<Expr> {
+            let value = element(written)?;
+            let Some(name) = &written.collation else { return Ok(value) };
+            let (ty, collation) = (value.ty, named_collation(name, self.settings)?);
+            Ok(Expr::new(Kind::Collate(Box::new(value), collation), ty))
+        };
+        let elements = elements.iter().map(collated).collect::<Result<_>>()?;
         Ok(Arbiter::Inferred { elements, predicate: self.all(predicate, env)?.pop().map(Box::new) })
     }
 }

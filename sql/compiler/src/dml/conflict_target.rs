@@ -1,6 +1,7 @@
 //! Resolves the target of ON CONFLICT to a unique key.
 
 use binder::schema::{RelationInfo, UniqueKey};
+use common::collations::Collation;
 use common::definitions::Stored;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -19,7 +20,16 @@ struct KeyRequirement {
     /// Sorted, each once.
     attnums: Vec<i16>,
     expressions: Vec<Expr>,
+    /// The elements that name a collation.
+    collated: Vec<(Element, Collation)>,
     condition: Expr,
+}
+
+/// A part of a key.
+#[derive(PartialEq)]
+enum Element {
+    Column(i16),
+    Computed(Box<Expr>),
 }
 
 impl Compiler<'_> {
@@ -77,14 +87,23 @@ impl Compiler<'_> {
         condition: Option<&Tree>,
         table: &Scope,
     ) -> Result<KeyRequirement> {
-        let (mut attnums, mut expressions) = (Vec::new(), Vec::new());
-        for element in elements {
-            match element.kind {
+        let (mut attnums, mut expressions, mut collated) = (Vec::new(), Vec::new(), Vec::new());
+        for written in elements {
+            let (value, collation) = match &written.kind {
+                Kind::Collate(value, collation) => (&**value, Some(*collation)),
+                _ => (written, None),
+            };
+            let element = match value.kind {
                 Kind::Column(it) if it.number > 0 => {
-                    attnums.push(info.columns[column_index(info, it.number)?].attnum)
+                    Element::Column(info.columns[column_index(info, it.number)?].attnum)
                 }
-                _ => expressions.push(self.of_row(element, table)?),
+                _ => Element::Computed(Box::new(self.of_row(value, table)?)),
+            };
+            match &element {
+                Element::Column(attnum) => attnums.push(*attnum),
+                Element::Computed(expression) => expressions.push(Expr::clone(expression)),
             }
+            collated.extend(collation.map(|collation| (element, collation)));
         }
         attnums.sort_unstable();
         attnums.dedup();
@@ -92,6 +111,7 @@ impl Compiler<'_> {
         Ok(KeyRequirement {
             attnums,
             expressions,
+            collated,
             condition: condition.unwrap_or_else(|| lit(true)),
         })
     }
@@ -122,6 +142,37 @@ impl Compiler<'_> {
             .map(|it| self.of_stored(it, table))
             .collect::<Result<Vec<Expr>>>()?;
         Ok(expressions.iter().all(|e| wanted.expressions.contains(e))
-            && wanted.expressions.iter().all(|e| expressions.contains(e)))
+            && wanted.expressions.iter().all(|e| expressions.contains(e))
+            && self.compares_as_wanted(key, wanted, table)?)
+    }
+
+    /// Whether a key takes the same texts for equal as the collations that the target names. All
+    /// deterministic collations do so.
+    fn compares_as_wanted(
+        &self,
+        key: &UniqueKey,
+        wanted: &KeyRequirement,
+        table: &Scope,
+    ) -> Result<bool> {
+        if wanted.collated.is_empty() {
+            return Ok(true);
+        }
+        let (mut own, mut stored) = (Vec::new(), key.expressions.iter());
+        for (attnum, named) in key.attnums.iter().zip(&key.collations) {
+            if *attnum > 0 {
+                own.push((Element::Column(*attnum), *named));
+            } else if let Some(stored) = stored.next() {
+                let row = table.tables[0].clone();
+                let value = self.stored(stored, row, None, "ON CONFLICT expressions")?;
+                let collation = named.or(value.collation.collation());
+                own.push((Element::Computed(Box::new(value.expr)), collation));
+            }
+        }
+        let loose = |collation: Option<Collation>| {
+            collation.filter(|it| !it.definition().compares_bytes()).map(|it| it.definition().oid)
+        };
+        Ok(wanted.collated.iter().all(|(element, collation)| {
+            own.iter().any(|(part, of)| part == element && loose(*of) == loose(Some(*collation)))
+        }))
     }
 }

@@ -209,7 +209,8 @@ impl Compiler<'_> {
         let on_error =
             result.on_error.as_ref().or((function == JsonFunction::Exists).then_some(&not_found));
         let path = self.cast_to(path, Scalar::Jsonpath.into())?;
-        let name = if may_have_moments(&path) { "json query by settings" } else { "json query" };
+        let by_settings = !self.wants_immutable && may_have_moments(&path);
+        let name = if by_settings { "json query by settings" } else { "json query" };
         let args = vec![
             self.cast_to(self.document(document)?, Scalar::Jsonb.into())?,
             path,

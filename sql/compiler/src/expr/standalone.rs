@@ -33,6 +33,20 @@ pub fn bind_expression(
     bind_expression_in("this expression", tree, columns, ty, settings)
 }
 
+/// The same for the check of a generation expression, which must be immutable.
+pub fn bind_generation(
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    let parameters = ParameterTypes::default();
+    let compiler = for_immutable(settings, &parameters);
+    bind_with(&compiler, tree, columns, Some(ty), "this expression", |compiler, bound| {
+        Ok(resolve::assignment_cast(&compiler.cx(), bound, ty, "?column?")?)
+    })
+}
+
 /// The same for a stored expression.
 pub fn bind_stored(
     stored: &Stored,
@@ -155,7 +169,9 @@ pub fn bind_index_part(
     part: IndexPart,
     settings: &SessionSettings,
 ) -> Result<TypedExpr> {
-    bind_alone(tree, columns, None, settings, part.plural(), |compiler, bound| {
+    let parameters = ParameterTypes::default();
+    let compiler = for_immutable(settings, &parameters);
+    bind_with(&compiler, tree, columns, None, part.plural(), |compiler, bound| {
         if has_subquery(&bound.expr) {
             return Err(CompileError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
@@ -188,11 +204,30 @@ fn bind_alone(
 ) -> Result<TypedExpr> {
     let parameters = ParameterTypes::default();
     let compiler = Compiler::new(&binder::schema::NoCatalog, settings, &parameters, 0);
+    bind_with(&compiler, tree, columns, ty, clause, finish)
+}
+
+fn for_immutable<'a>(
+    settings: &'a SessionSettings,
+    parameters: &'a ParameterTypes,
+) -> Compiler<'a> {
+    let compiler = Compiler::new(&binder::schema::NoCatalog, settings, parameters, 0);
+    Compiler { wants_immutable: true, ..compiler }
+}
+
+fn bind_with(
+    compiler: &Compiler<'_>,
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    ty: Option<SqlType>,
+    clause: &'static str,
+    finish: impl FnOnce(&Compiler<'_>, TypedExpr) -> Result<TypedExpr>,
+) -> Result<TypedExpr> {
     let tree = &compiler.binder().standalone(tree, &one_row_of(columns), ty)?;
     let mut scope = Scope::of_row("t", columns);
     scope.tables[0].id = ItemId::ROW;
     let bound = compiler.expression(tree, &Environment::new(&scope, None, None, clause))?;
-    finish(&compiler, bound).map_err(|error| at_beginning(tree, error))
+    finish(compiler, bound).map_err(|error| at_beginning(tree, error))
 }
 
 /// What the binder sees of the columns of an expression that stands in no statement.

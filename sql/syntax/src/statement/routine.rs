@@ -186,7 +186,7 @@ fn language(parser: &mut Parser<'_>) -> Parsed<String> {
     }
 }
 
-pub(super) fn routine_name(parser: &mut Parser<'_>) -> Parsed<RoutineName> {
+pub(crate) fn routine_name(parser: &mut Parser<'_>) -> Parsed<RoutineName> {
     let name = parser.function_name()?;
     let arguments = parser.is("(").then(|| aggregate::inputs(parser)).transpose()?;
     Ok(RoutineName { name, arguments: arguments.map(|(arguments, _)| arguments) })

@@ -136,7 +136,12 @@ impl Decoder<'_> {
             }
             (
                 Datum::Oid(oid),
-                Scalar::Regclass | Scalar::Regconfig | Scalar::Regdictionary | Scalar::Regtype,
+                Scalar::Regclass
+                | Scalar::Regconfig
+                | Scalar::Regdictionary
+                | Scalar::Regtype
+                | Scalar::Regproc
+                | Scalar::Regprocedure,
             ) => Datum::Oid(self.object(Oid(*oid)).0),
             (Datum::Array(fields), Scalar::Row(row)) => {
                 let fields = row.definition().attributes.iter().enumerate().map(|(at, it)| {

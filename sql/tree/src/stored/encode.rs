@@ -95,7 +95,14 @@ impl Encoder<'_> {
                 add(&mut self.classes, Oid(*oid));
                 Datum::Oid(self.object(Oid(*oid)).0)
             }
-            (Datum::Oid(oid), Scalar::Regconfig | Scalar::Regdictionary | Scalar::Regtype) => {
+            (
+                Datum::Oid(oid),
+                Scalar::Regconfig
+                | Scalar::Regdictionary
+                | Scalar::Regtype
+                | Scalar::Regproc
+                | Scalar::Regprocedure,
+            ) => {
                 self.note_named(Oid(*oid));
                 Datum::Oid(self.object(Oid(*oid)).0)
             }

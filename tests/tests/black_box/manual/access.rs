@@ -116,6 +116,24 @@ fn a_copy_of_a_template_runs_no_function_and_has_its_index_entries() {
     assert!(matches!(twice, Err(ClientError::Server(error)) if error.code == "23505"));
 }
 
+#[test]
+fn the_rows_of_a_copied_template_name_the_objects_of_the_copy() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = Partita::start(directory.path(), 1).unwrap();
+    let mut client = Client::connect(server.address()).unwrap();
+    let setup = "CREATE TABLE t (v int); \
+                 CREATE TABLE named (r regclass PRIMARY KEY, ty regtype UNIQUE, more regclass[]); \
+                 INSERT INTO named VALUES ('t', 't', ARRAY['named'::regclass, 'pg_class'])";
+    client.execute(setup).unwrap();
+    client.execute("CREATE DATABASE copied TEMPLATE postgres").unwrap();
+
+    let address = Address { database: "copied".to_owned(), ..server.address().clone() };
+    let query = "SELECT ty::text || more[1]::text || more[2]::text FROM named \
+                 WHERE r = 't'::regclass";
+    let found = Client::connect(&address).unwrap().value(query).unwrap();
+    assert_eq!(found.as_deref(), Some("tnamedpg_class"));
+}
+
 struct Fixture {
     _server: Partita,
     client: Client,

@@ -2,11 +2,12 @@
 //!
 //! An action is a DELETE or UPDATE by the owner of the referencing table, and fires its triggers.
 //! It runs for all partitions of that table together, because it may move rows among them.
+//! If the table has rules for the action, it is a real statement for each referenced row.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use binder::schema::CatalogView;
+use binder::schema::{AccessKind, CatalogView};
 use bytes::Bytes;
 use catalog::objects::{ReferentialAction, Table};
 use common::datum::{Datum, are_identical};
@@ -17,11 +18,14 @@ use schema::foreign_keys::CompiledKey;
 use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
 use schema::target_tree::{Member, TargetTree};
+use syntax::ast::{Expr, Kind, ObjectName, Query, RelationName};
+use syntax::parse::ParsedStatement;
 use txn::transaction::row_watch::RowWatch;
 
 use super::ATTEMPTS_MAX;
 use super::children::{self, Child, RemovedParent};
 use crate::execute::attempt::{begin_watch, snapshot_for_functions};
+use crate::execute::execute_inside_with;
 use crate::locks::lock_rows::lock_rows;
 use crate::routine_calls::with_calls;
 use crate::session::{SessionState, definer};
@@ -59,8 +63,11 @@ pub(super) async fn carry_out(
     let outer = std::mem::take(&mut session.statement.assigned);
     let runs_code =
         |member: &Member| member.target.calls_routines || !member.target.table.triggers.is_empty();
-    let runs_code =
-        *action == ReferentialAction::SetDefault || targets.members().iter().any(runs_code);
+    let deletes = *action == ReferentialAction::Cascade && new.is_none();
+    let has_rules = has_rules(session, &declaring.table, deletes);
+    let runs_code = has_rules
+        || *action == ReferentialAction::SetDefault
+        || targets.members().iter().any(runs_code);
     let as_owner =
         runs_code.then(|| definer::act_as_owner(session, declaring.table.oid)).transpose()?;
     let changed = async {
@@ -73,7 +80,9 @@ pub(super) async fn carry_out(
             }
             tables.push((Arc::clone(key), assigned));
         }
-        let deletes = *action == ReferentialAction::Cascade && new.is_none();
+        if has_rules {
+            return Box::pin(change_through_rules(session, (&declaring, &tables), gone)).await;
+        }
         let event = if deletes { Event::Delete } else { Event::Update };
         triggers::before_action(session, rounds, &declaring, event).await?;
         match runs_code {
@@ -99,6 +108,50 @@ pub(super) async fn carry_out(
         }
     }
     Ok(None)
+}
+
+/// Whether rules rewrite a DELETE, or else an UPDATE, of a table.
+fn has_rules(session: &SessionState, table: &Table, deletes: bool) -> bool {
+    let view = session.view();
+    if view.state().rules_of(table.oid).is_empty() {
+        return false;
+    }
+    let settings = session.expression_settings();
+    let change = if deletes { AccessKind::Delete } else { AccessKind::Update };
+    !settings.replaces_rows && !view.rules(table.oid, change, settings.is_replica).is_empty()
+}
+
+/// [`change_children`] for a table with rules. A rule may keep any row as it is, so this gives all
+/// keys that were referenced.
+async fn change_through_rules(
+    session: &mut SessionState,
+    (declaring, tables): (&TargetTable, &[Referencing]),
+    gone: &[RemovedParent],
+) -> Result<HashSet<Bytes>, Report> {
+    let Some((key, assigned)) = tables.first() else { return Ok(HashSet::new()) };
+    let referenced = locked_children(session, tables, gone).await?.into_keys().collect();
+    for parent in gone {
+        let Some((filter, mut parameters)) = children::condition(&session.state(), key, &[parent])?
+        else {
+            continue;
+        };
+        let name = ObjectName::new([&declaring.schema_name, &declaring.table.name]);
+        let table = RelationName { name, is_only: !declaring.table.is_declaratively_partitioned() };
+        let mut statement = ParsedStatement::built(match assigned {
+            Some(assigned) => {
+                Query::update(table, assigned.written(key, parent, &mut parameters)?, filter)
+            }
+            None => Query::delete(table, Some(filter)),
+        });
+        statement.ignores_rules = false;
+        let (types, values) = parameters.into_iter().map(|(ty, value)| (Some(ty), value)).unzip();
+        let prepared = session.prepare(&statement, types)?;
+        let outer = std::mem::take(&mut session.statement);
+        let done = execute_inside_with(session, &prepared, values).await;
+        session.statement = outer;
+        done?;
+    }
+    Ok(referenced)
 }
 
 /// The key in each table that holds referencing rows.
@@ -288,6 +341,29 @@ impl Assigned {
             |name: &str| self.columns.iter().any(|(at, ..)| key.child_columns[*at].1 == name);
         let columns = table.visible_columns().filter(|column| is_assigned(&column.name));
         columns.map(|column| column.attnum).collect()
+    }
+
+    /// The assignments of an UPDATE. It adds the parameters that they need.
+    fn written<'k>(
+        &self,
+        key: &'k CompiledKey,
+        gone: &RemovedParent,
+        parameters: &mut children::Parameters,
+    ) -> Result<Vec<(&'k str, Expr)>, Report> {
+        let mut assignments = Vec::with_capacity(self.columns.len());
+        for (at, _, becomes) in &self.columns {
+            let mut parameter = |value: Datum| {
+                parameters.push((key.child_types[*at], value));
+                Expr::parameter(parameters.len())
+            };
+            let value = match (becomes, &gone.new) {
+                (NewValue::Default(_), _) => Kind::Default.into(),
+                (NewValue::New, Some(values)) => parameter(key.as_child(*at, &values[*at])?),
+                (NewValue::Null | NewValue::New, _) => parameter(Datum::Null),
+            };
+            assignments.push((key.child_columns[*at].1.as_str(), value));
+        }
+        Ok(assignments)
     }
 
     /// A visible row with the new values.

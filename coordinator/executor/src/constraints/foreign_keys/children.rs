@@ -197,7 +197,7 @@ async fn newest(session: &SessionState) -> Result<Arc<StatementContext>, Report>
     Ok(context)
 }
 
-type Parameters = Vec<(SqlType, Datum)>;
+pub(super) type Parameters = Vec<(SqlType, Datum)>;
 
 /// A statement whose source has the rows that reference these keys, and maybe more; `None` when no
 /// row can.
@@ -207,6 +207,17 @@ fn search(
     key: &CompiledKey,
     gone: &[&RemovedParent],
 ) -> Result<Option<(Query, Parameters)>, Report> {
+    let table = RelationName::only(ObjectName::new([&target.schema_name, &target.table.name]));
+    let found = condition(state, key, gone)?;
+    Ok(found.map(|(filter, parameters)| (Query::delete(table, Some(filter)), parameters)))
+}
+
+/// The condition of [`search`]. For a single key it is exact.
+pub(super) fn condition(
+    state: &CatalogState,
+    key: &CompiledKey,
+    gone: &[&RemovedParent],
+) -> Result<Option<(Expr, Parameters)>, Report> {
     let mut parameters = Parameters::new();
     let mut conditions = Vec::new();
     for (at, (_, name)) in key.child_columns.iter().enumerate() {
@@ -249,8 +260,7 @@ fn search(
         });
         parameters.extend(values.into_iter().map(|value| (ty, value)));
     }
-    let table = RelationName::only(ObjectName::new([&target.schema_name, &target.table.name]));
-    Ok(Some((Query::delete(table, Some(Expr::all(conditions))), parameters)))
+    Ok(Some((Expr::all(conditions), parameters)))
 }
 
 /// The first and the last of many integers between which there are few others: a range says as

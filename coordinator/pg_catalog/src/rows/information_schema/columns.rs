@@ -55,7 +55,12 @@ fn expression(reading: &Reading<'_>, listed: &Listed<'_>, stored: &Stored, ty: S
 
 fn column_row(reading: &Reading<'_>, listed: &Listed<'_>, column: &ListedColumn<'_>) -> Row {
     let number = Datum::Int4(i32::from(column.attnum));
-    let is_table = matches!(listed, Listed::Table(_));
+    let is_updatable = match listed {
+        Listed::View(view) => {
+            view.updatable.get(usize::from(column.attnum.unsigned_abs()) - 1) == Some(&true)
+        }
+        _ => matches!(listed, Listed::Table(_)),
+    };
     let (ty, domain) = beneath_domain(reading, column.ty);
     let mut row = vec![
         reading.database(),
@@ -92,7 +97,7 @@ fn column_row(reading: &Reading<'_>, listed: &Listed<'_>, column: &ListedColumn<
     row.extend([
         text(if generated.is_some() { "ALWAYS" } else { "NEVER" }),
         generation,
-        yes_or_no(is_table),
+        yes_or_no(is_updatable),
     ]);
     row
 }
