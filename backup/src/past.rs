@@ -2,11 +2,12 @@
 //! key, so each row comes once, as it was then.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use catalog::backup::{Image, restored, state_of};
 use catalog::oracle::at_micros;
-use catalog::oracle::diary::{skipped_moments, uncertain_moments};
+use catalog::oracle::diary::{ClockEvent, ClockNote, skipped_moments, uncertain_moments};
 use catalog::state::delta::Entry;
 use common::ids::{RelationId, Timestamp};
 use futures::stream::LocalBoxStream;
@@ -16,14 +17,14 @@ use rpc::maintenance_api::Versions;
 
 use crate::chain::{Backup, Backups, show_moment};
 use crate::error::{BackupError, Result};
-use crate::files::{Plan, Rows, Version};
+use crate::files::{Plan, Rows, Version, plan_file};
 use crate::location::Location;
 use crate::pace::Pace;
 
 /// A batch has so many rows, or so many bytes.
 const BATCH_ROWS: usize = 4_096;
 const BATCH_BYTES: usize = 1 << 20;
-/// Pieces of the first backup that are read at once; of the others, one.
+/// Plans, or pieces of the first backup, that are read at once; of the other backups, one piece.
 const READ_AHEAD: usize = 4;
 
 /// A moment that the backups of a location cover.
@@ -80,6 +81,9 @@ impl<'a> Past<'a> {
         let micros = until.unwrap_or(last.image.micros);
         let later = backups.manifests.iter().filter(|(other, _)| **other > number);
         require_certain(last, micros, later.map(|(_, it)| it.moment.micros).min())?;
+        if micros != last.image.micros {
+            require_unrepeated(&backups, number, micros).await?;
+        }
         let at = timestamp(last, micros);
         if backups.manifest(number)?.lost_before.is_some_and(|lost| at < lost) {
             return Err(BackupError::NotCovered {
@@ -221,6 +225,56 @@ fn require_certain(plan: &Plan, micros: i64, later: Option<i64>) -> Result<()> {
     })
 }
 
+/// Refuses a time within a backup that the clock has shown again during a later one.
+async fn require_unrepeated(backups: &Backups, number: u32, micros: i64) -> Result<()> {
+    let is_later = |other: &u32| *other > number && backups.manifests[other].after.is_some();
+    let later: Vec<u32> = backups.manifests.keys().copied().filter(is_later).collect();
+    let read = |other: u32| async move { backups.location.get::<Plan>(&plan_file(other)).await };
+    let mut plans = futures::stream::iter(later).map(read).buffered(READ_AHEAD);
+    while let Some(found) = plans.next().await {
+        let plan = match found {
+            Ok((plan, _)) => plan,
+            // The backups before a damaged one are still of use.
+            Err(error) if error.is_of_one_file() => continue,
+            Err(error) => return Err(error),
+        };
+        let Some(after) = &plan.after else { continue };
+        let notes = plan.history.iter().filter_map(|revision| revision.clock.as_ref());
+        let spans = shown_moments(after.micros, notes, plan.image.micros);
+        if let Some(span) = spans.iter().find(|span| span.contains(&micros)) {
+            return Err(BackupError::UncertainMoment {
+                moment: show_moment(micros),
+                from: show_moment(*span.start()),
+                to: show_moment(backups.manifest(number)?.moment.micros.min(*span.end())),
+            });
+        }
+    }
+    Ok(())
+}
+
+/// The times of day that the clock is known to have run through between those of two backups.
+fn shown_moments<'a>(
+    start: i64,
+    notes: impl Iterator<Item = &'a ClockNote>,
+    end: i64,
+) -> Vec<RangeInclusive<i64>> {
+    let (mut first, mut last, mut spans) = (start, start, Vec::new());
+    for note in notes {
+        for event in &note.events {
+            let (before, after) = match *event {
+                ClockEvent::Set { before, after } => (before, after),
+                ClockEvent::Began { micros, .. } => (last, micros),
+                ClockEvent::Unrecorded { .. } => continue,
+            };
+            spans.push(first..=before);
+            (first, last) = (after, after);
+        }
+        last = note.micros;
+    }
+    spans.push(first..=end);
+    spans
+}
+
 /// The snapshot of a backup that has all commits until a time, or a little less where a transaction
 /// was committing schema changes.
 fn timestamp(plan: &Plan, micros: i64) -> Timestamp {
@@ -268,4 +322,20 @@ fn objects_at(
         .copied()
         .collect();
     Ok(restored(&state, |sequence| sequence_states.get(&sequence).copied())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_has_not_shown_the_times_that_it_has_jumped_over() {
+        let note = |micros, event| ClockNote { micros, events: vec![event] };
+        let notes = [
+            note(12, ClockEvent::Set { before: 101, after: 10 }),
+            note(106, ClockEvent::Set { before: 13, after: 105 }),
+            note(91, ClockEvent::Began { micros: 90, mark: Timestamp::MIN }),
+        ];
+        assert_eq!(shown_moments(100, notes.iter(), 95), [100..=101, 10..=13, 105..=106, 90..=95]);
+    }
 }

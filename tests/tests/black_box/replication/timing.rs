@@ -114,6 +114,33 @@ fn a_backup_under_a_clock_that_was_ahead_passes_for_no_later_moment() {
 }
 
 #[test]
+fn a_moment_is_refused_that_the_clock_has_repeated_after_a_backup() {
+    let directory = directory();
+    let (switch, location) = (directory.path().join("switch"), directory.path().join("to"));
+    let source = SET_CLOCK.replace("SWITCH", switch.to_str().unwrap());
+    let mut nodes = Nodes::new(directory.path());
+    let node = nodes.declare(Role::Node, "a", &[]);
+    nodes.preload(node, &source.replace("SECONDS", "15"));
+    std::fs::write(&switch, "").unwrap();
+    nodes.start(node);
+    let (address, mut client) = (nodes.address(node).clone(), nodes.client(node));
+    let back_up = || {
+        outcome(operator(&address, &["backup", "--incremental", "--to"]).arg(&location)).unwrap();
+    };
+    run(&mut client, "CREATE TABLE t (k int, n int, PRIMARY KEY (k, n)) PARTITION BY HASH (k)");
+    back_up();
+    let moment = run(&mut client, "SELECT clock_timestamp()");
+    back_up();
+    std::fs::remove_file(&switch).unwrap();
+    run(&mut client, "INSERT INTO t VALUES (1, 1)");
+    wait::pass(Duration::from_secs(15));
+    back_up();
+    let arguments = ["restore", "--key", "t=1", "--until", &moment, "--from"];
+    let error = outcome(operator(&address, &arguments).arg(&location)).unwrap_err();
+    assert!(error.contains("was not the time of day"), "{error}");
+}
+
+#[test]
 fn a_cluster_with_round_trips_of_300_ms_forms_and_fails_over() {
     let directory = directory();
     let mut nodes = Nodes::new(directory.path());
