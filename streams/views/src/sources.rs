@@ -11,7 +11,7 @@ use changes::tables::{Tables, row_of};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, Oid, RelationId, Timestamp};
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use rpc::stream_api::DESCRIBED_TYPES_PROTOCOL;
 use schema::notes::{Entry, Note, NotedTable};
 use txn::coordinator::Coordinator;
@@ -171,8 +171,13 @@ fn definitions(state: &CatalogState, view: &Table, tables: &[Source]) -> Vec<u8>
     let types = columns.map(|column| column.ty).chain(of_query).map(SqlType::without_alias);
     let mut encoded: Vec<u8> =
         types.filter(|ty| ty.oid() >= FIRST_USER_OID).flat_map(|ty| packed(&ty)).collect();
-    // A configuration depends on its dictionaries, which the query does not name.
-    if state.search_objects().any(|object| named.contains(&object.oid)) {
+    // A configuration depends on its dictionaries, which the query does not name. A column may
+    // name any of them.
+    let is_chosen_by_rows = tables
+        .iter()
+        .flat_map(|table| &table.columns)
+        .any(|column| matches!(column.ty.scalar, Scalar::Regconfig | Scalar::Regdictionary));
+    if is_chosen_by_rows || state.search_objects().any(|object| named.contains(&object.oid)) {
         encoded.extend(state.search_objects().flat_map(|object| packed(&object.kind)));
     }
     encoded

@@ -296,14 +296,18 @@ fn new_values_and_new_meanings_of_stored_values_rebuild_the_view() {
     let (mut client, _partita, _directory) = alone(
         "CREATE TYPE mood AS ENUM ('low', 'high'); CREATE TYPE pair AS (a int, b int);
         CREATE TEXT SEARCH CONFIGURATION own (COPY = english);
-        CREATE TABLE t (id int PRIMARY KEY, n int, twice int GENERATED ALWAYS AS (2 * n) STORED, m mood, p pair, body text);
-        INSERT INTO t (id, n, m, p, body) SELECT i, i, 'low', (1, i)::pair, 'the cats' FROM generate_series(1, 9) i",
+        CREATE TABLE t (id int PRIMARY KEY, n int, twice int GENERATED ALWAYS AS (2 * n) STORED,
+            m mood, p pair, body text, config regconfig);
+        INSERT INTO t (id, n, m, p, body, config)
+            SELECT i, i, 'low', (1, i)::pair, 'the cats', 'own'::regconfig
+            FROM generate_series(1, 9) i",
     );
     let queries = [
         "SELECT sum(twice) FROM t",
         "SELECT m::text, count(*) FROM t GROUP BY 1",
         "SELECT p, count(*) FROM t GROUP BY p",
         "SELECT id, to_tsvector('own', body) FROM t",
+        "SELECT id, to_tsvector(config, body) FROM t",
     ];
     for (at, query) in queries.iter().enumerate() {
         create(&mut client, &format!("v{at}"), query);
