@@ -13,8 +13,9 @@ use super::check::Findings;
 use super::side::Side;
 use super::tables::RELATIONS;
 
-/// Each constraint and table to scan, the role that does so, and what follows FROM in a query of
-/// the broken rows. A check may call any role's code, so no superuser evaluates it.
+/// Each constraint and table to scan, the role that does so, the time zone in which the target
+/// checks the rows, and what follows FROM in a query of the broken rows. A check may call any
+/// role's code, so no superuser evaluates it. The casts make a key's own operator the only match.
 const SCANS: &str = r"
     WITH RECURSIVE changeable AS (
         SELECT conname, conrelid, contypid, pg_get_expr(conbin, conrelid) AS test FROM pg_constraint
@@ -30,23 +31,28 @@ const SCANS: &str = r"
         SELECT c.oid, name, relkind, relowner::regrole,
             coalesce((SELECT to_regrole('pg_read_all_data') FROM pg_roles r
                 WHERE r.oid = relowner AND rolsuper), relowner::regrole) AS reader,
+            coalesce((SELECT substr(entry, 10) FROM pg_db_role_setting, unnest(setconfig) entry
+                WHERE entry ILIKE 'timezone=%' AND setrole IN (0, relowner) AND setdatabase IN (
+                    0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+                ORDER BY setrole DESC, setdatabase DESC LIMIT 1), 'UTC') AS zone,
             CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || name AS own_rows
         FROM {} WHERE relkind IN ('r', 'p'))
-    SELECT conname, name, reader, format('%s WHERE NOT (%s)', own_rows, test)
+    SELECT conname, name, reader, zone, format('%s WHERE NOT (%s)', own_rows, test)
     FROM changeable JOIN stored s ON s.oid = conrelid WHERE relkind = 'r'
     UNION ALL
-    SELECT conname, name, reader, format('(SELECT %I::%s AS value FROM %s) v
+    SELECT conname, name, reader, zone, format('(SELECT %I::%s AS value FROM %s) v
         WHERE NOT (%s)', attname, format_type(base, -1), own_rows, test)
     FROM changeable JOIN typed ON own = contypid JOIN stored s ON s.oid = attrelid
     WHERE relkind = 'r'
     UNION ALL
-    SELECT conname, s.name, s.relowner, format('%s c WHERE %s
+    SELECT conname, s.name, s.relowner, s.zone, format('%s c WHERE %s
         AND NOT EXISTS (SELECT FROM %s p WHERE %s)', s.own_rows, is_given, r.own_rows, is_equal)
     FROM pg_constraint k JOIN stored s ON s.oid = conrelid JOIN stored r ON r.oid = confrelid,
     LATERAL (
         SELECT string_agg(format('c.%I IS DISTINCT FROM NULL', c.attname), ' AND '),
-            string_agg(format('p.%I OPERATOR(%s.%s) c.%I', p.attname, oprnamespace::regnamespace,
-                oprname, c.attname), ' AND ')
+            string_agg(format('p.%I::%s OPERATOR(%s.%s) c.%I::%s',
+                p.attname, format_type(oprleft, -1), oprnamespace::regnamespace, oprname,
+                c.attname, format_type(oprright, -1)), ' AND ')
         FROM unnest(conkey, confkey, conpfeqop) u (child, parent, equals)
             JOIN pg_attribute c ON (c.attrelid, c.attnum) = (conrelid, child)
             JOIN pg_attribute p ON (p.attrelid, p.attnum) = (confrelid, parent)
@@ -57,8 +63,9 @@ const SCANS: &str = r"
 
 pub(super) async fn check(source: &Side, found: &mut Findings) -> Result<()> {
     let is_superuser = source.is_superuser().await?;
-    for [constraint, table, role, rows] in source.rows(&SCANS.replace("{}", RELATIONS)).await? {
-        source.execute("BEGIN").await?;
+    let scans = source.rows(&SCANS.replace("{}", RELATIONS)).await?;
+    for [constraint, table, role, zone, rows] in scans {
+        source.execute(&format!("BEGIN; SET LOCAL TimeZone = {}", quote_literal(&zone))).await?;
         let is_broken = has_rows(source, &rows, &role, is_superuser).await;
         source.execute("ROLLBACK").await?;
         match is_broken {

@@ -39,7 +39,14 @@ const TABLE_PROBLEMS: [(&str, &str, &str); 5] = [
 ];
 
 /// What an import leaves out, and a query of the source for the names. `{}` is the database's oid.
-const NOT_COPIED: [(&str, &str); 6] = [
+const NOT_COPIED: [(&str, &str); 7] = [
+    (
+        "the server's time zone; the target uses UTC unless the source's database sets one",
+        "SELECT reset_val FROM pg_settings
+        WHERE name = 'TimeZone' AND reset_val !~* '^(Etc/)?(UTC|GMT)$' AND NOT EXISTS (
+            SELECT FROM pg_db_role_setting, unnest(setconfig) entry
+            WHERE entry ILIKE 'timezone=%' AND setrole = 0 AND setdatabase IN (0, {}))",
+    ),
     ("subscriptions", "SELECT subname FROM pg_subscription WHERE subdbid = {} ORDER BY 1"),
     (
         "replication slots, whose consumers must start again",

@@ -163,11 +163,13 @@ impl Side {
     }
 
     /// Runs a statement that calls the application's functions as their table's owner. They get the
-    /// database's search path, and cannot leave another one behind.
+    /// database's search path, and cannot leave another one behind. They also get its time zone,
+    /// which stays until the transaction ends.
     pub(super) async fn run_user_code(&self, sql: &str) -> Result<()> {
         let path = "SET search_path = pg_catalog, pg_temp";
         self.change_schema(&format!(
-            "RESET search_path; RESET row_security; {sql}; {path}; SET row_security = off"
+            "RESET search_path; RESET row_security; SET LOCAL TimeZone TO DEFAULT;
+            {sql}; {path}; SET row_security = off"
         ))
         .await
     }

@@ -39,9 +39,13 @@ pub(super) async fn views(source: &Side, from: &Side, to: &Side) -> Result<Vec<S
     Ok(source.lines(&ordered).await?.into_iter().filter(|it| wanted.contains(it)).collect())
 }
 
-/// Refreshes a view under the database's own search path, which its functions may need.
+/// Refreshes a view under the database's own settings, on which its rows may depend. They stay
+/// until the transaction ends.
 pub(super) async fn refresh(side: &Side, view: &str) -> Result<()> {
-    side.run_user_code(&format!("REFRESH MATERIALIZED VIEW {view}")).await
+    let formats =
+        ["DateStyle", "IntervalStyle", "extra_float_digits", "bytea_output", "lc_monetary"];
+    let defaults = formats.map(|name| format!("SET LOCAL {name} TO DEFAULT;")).concat();
+    side.run_user_code(&format!("{defaults} REFRESH MATERIALIZED VIEW {view}")).await
 }
 
 /// Reports a view that keeps the rows that it had, if any.

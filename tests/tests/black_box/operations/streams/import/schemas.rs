@@ -228,6 +228,27 @@ fn rows_that_break_a_valid_constraint_are_found_by_the_check() {
 }
 
 #[test]
+fn checks_and_views_get_the_settings_of_the_database() {
+    let schema = "ALTER DATABASE postgres SET timezone = 'Asia/Tokyo'; SET timezone = 'Asia/Tokyo';
+        ALTER DATABASE postgres SET intervalstyle = iso_8601;
+        CREATE TABLE codes (code char(3) PRIMARY KEY); INSERT INTO codes VALUES ('a');
+        CREATE TABLE sales (made timestamptz PRIMARY KEY, sold date CHECK (sold = made::date),
+            took interval, code text REFERENCES codes);
+        INSERT INTO sales VALUES ('2020-01-01 20:00+00', '2020-01-02', '1 hour');
+        CREATE MATERIALIZED VIEW days AS
+            SELECT made::date::text || ' ' || took::text AS line FROM sales";
+    let mut moving = Move::new(programs(), schema);
+    run(&mut moving.pair.source, "UPDATE sales SET code = 'a '");
+    moving.succeed(&["--check"]);
+    run(&mut moving.pair.source, "UPDATE sales SET code = NULL");
+    moving.succeed(&[]);
+    moving.succeed(&["--cutover"]);
+    assert_eq!(run(&mut moving.pair.target, "TABLE days"), "2020-01-02 PT1H");
+    moving.succeed(&["--rollback"]);
+    assert_eq!(run(&mut moving.pair.source, "TABLE days"), "2020-01-02 PT1H");
+}
+
+#[test]
 fn the_check_finds_text_that_is_not_utf_8() {
     let create = "CREATE DATABASE bytes ENCODING SQL_ASCII LOCALE 'C' TEMPLATE template0";
     let moving = Move::new(programs(), create);
@@ -243,12 +264,14 @@ fn the_check_finds_text_that_is_not_utf_8() {
 #[test]
 fn the_check_names_what_is_left_out_and_refuses_to_be_a_synchronous_standby() {
     let schema = "CREATE ROLE clerk; COMMENT ON ROLE clerk IS 'sells';
-        CREATE TABLE adopted (id int); ALTER EXTENSION plpgsql ADD TABLE adopted";
+        CREATE TABLE adopted (id int); ALTER EXTENSION plpgsql ADD TABLE adopted;
+        ALTER ROLE postgres SET timezone = 'Asia/Tokyo'";
     let mut moving = Move::new(programs(), schema);
     run(&mut moving.pair.source, "ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'");
     run(&mut moving.pair.source, "SELECT pg_reload_conf()");
     await_rows(&mut moving.pair.source, "SHOW synchronous_standby_names", "ANY 1 (*)");
     let printed = moving.fail(&["--check"]);
+    assert!(printed.contains("sets one (Asia/Tokyo)"), "{printed}");
     for named in ["the database (clerk)", "rows (public.adopted)", "a synchronous standby"] {
         assert!(printed.contains(named), "{named}: {printed}");
     }
