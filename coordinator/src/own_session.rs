@@ -5,13 +5,18 @@
 //! `partita.run_as_owner` on, so no other role's code runs with that superuser's privileges
 //! ([`executor::session::definer`]).
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 
 use catalog::objects::roles::BOOTSTRAP;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::tasks::Flag;
+use common::tasks::interrupt::{self, Interrupted, Signal};
 use schema::settings::Settings;
+use tokio_util::sync::CancellationToken;
 use txn::coordinator::{Coordinator, SessionUser};
 
 use crate::dispatcher::Dispatcher;
@@ -21,7 +26,20 @@ use crate::session::Session;
 pub(crate) struct OwnSession<'a> {
     coordinator: &'a Coordinator,
     pid: i32,
-    ended: Arc<Flag>,
+    end: End,
+}
+
+/// What ends the work of such a session.
+#[derive(Clone)]
+struct End {
+    cancel: Arc<Flag>,
+    stop: Option<CancellationToken>,
+}
+
+impl Signal for End {
+    fn is_raised(&self) -> bool {
+        self.cancel.is_raised() || self.stop.as_ref().is_some_and(CancellationToken::is_cancelled)
+    }
 }
 
 impl<'a> OwnSession<'a> {
@@ -43,18 +61,30 @@ impl<'a> OwnSession<'a> {
             application.to_owned(),
             Default::default(),
         )?;
-        let own = Self { coordinator, pid, ended: Arc::clone(&connected.statement.lock()) };
+        let end = End { cancel: Arc::clone(&connected.statement.lock()), stop: None };
+        let own = Self { coordinator, pid, end };
         Ok((own, Session::new(dispatcher, connected, settings)))
     }
 
+    /// Lets `stop` also end work that computes without ever waiting.
+    pub(crate) fn stopped_by(mut self, stop: &CancellationToken) -> Self {
+        self.end.stop = Some(stop.clone());
+        self
+    }
+
+    /// Runs work with a statement's interruption points, and its limits on stack and memory.
     pub(crate) async fn run(
         &self,
         work: impl Future<Output = Result<(), Report>>,
     ) -> Result<(), Report> {
-        let done = self.ended.unless_raised(work).await;
-        done.unwrap_or_else(|| {
-            Err(Report::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"))
-        })
+        let signal: Arc<dyn Signal> = Arc::new(self.end.clone());
+        let mut work = pin!(work);
+        let limited = poll_fn(|context| {
+            interrupt::run(Arc::clone(&signal), || work.as_mut().poll(context))
+                .unwrap_or_else(|cause| Poll::Ready(Err(cause.into())))
+        });
+        let done = self.end.cancel.unless_raised(limited).await;
+        done.unwrap_or_else(|| Err(Interrupted::Cancelled.into()))
     }
 }
 

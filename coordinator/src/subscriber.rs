@@ -109,7 +109,7 @@ impl Job {
             database.ok_or_else(|| Report::internal("a subscription has no database"))?;
         let (own, session) =
             OwnSession::open(&self.dispatcher, &database.name, "partita subscription").await?;
-        Ok((own, Local::new(session, &self.subscription)?))
+        Ok((own.stopped_by(&self.stop), Local::new(session, &self.subscription)?))
     }
 
     /// Runs until the job is stopped, or fails. A failure is stored if it would recur, or has.

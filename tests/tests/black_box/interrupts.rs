@@ -237,6 +237,32 @@ fn a_deferred_trigger_and_a_fetch_end_at_the_timeout() {
 }
 
 #[test]
+fn a_statement_that_has_committed_a_step_ends_at_the_timeout() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_partita, mut client) = started(directory.path());
+    let setup = [
+        "create function late(n int) returns int language plpgsql immutable as $$ begin
+         while n = 3000 and current_setting('statement_timeout') <> '0' loop end loop;
+         return n; end $$",
+        "create table steps (id int primary key) with (partitions = 4)",
+        "insert into steps select generate_series(1, 3000)",
+        "create index on steps (late(id))",
+        "select pg_create_logical_replication_slot('s', 'test_decoding')",
+        "set statement_timeout = '3s'",
+    ];
+    for sql in setup {
+        client.execute(sql).unwrap();
+    }
+    for sql in [
+        "do $$ begin perform pg_logical_emit_message(false, 'a', 'b'); loop end loop; end $$",
+        "alter table steps partition by range (id)",
+        "create index on t (late(id)) with (scope = global, maintenance = sync)",
+    ] {
+        assert_times_out(&mut client, sql);
+    }
+}
+
+#[test]
 fn cancel_terminate_disconnect_and_sigterm_end_a_computing_statement() {
     let directory = tempfile::tempdir().unwrap();
     let (directory, (mut partita, mut admin)) = (directory.path(), started(directory.path()));

@@ -356,7 +356,9 @@ async fn write_entries(
             _ => writes.add(entry.destination(), key, Some(value), precondition),
         }
     }
-    match own.commit(state.version(), &mut writes, session.lock_wait()).await? {
+    let committed = own.commit(state.version(), &mut writes, session.lock_wait()).await;
+    txn::commit_phase::end();
+    match committed? {
         Committed::At(_) => Ok(skipped),
         Committed::Refused(refusal) if matches!(refusal.kind, RefusalKind::Duplicate { .. }) => {
             Err(not_unique(session, state, &target.table, &entry.index).await)

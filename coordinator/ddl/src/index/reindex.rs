@@ -111,6 +111,8 @@ async fn rebuild_all(
     concurrently: bool,
 ) -> Result<(), Report> {
     for (table, index) in work {
+        // The table before may have been committed.
+        txn::commit_phase::end();
         let is_alone = session.open_block(true);
         let rebuilding = async {
             rebuild_table(NewestRows::of(session).await?.session(), table, index, concurrently)

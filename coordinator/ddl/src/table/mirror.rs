@@ -196,6 +196,8 @@ impl Exchange {
         let maps = |state: &CatalogState| {
             self.maps(state, complete_from).map(|maps| maps.map(Change::PutPartitionMap))
         };
+        // A statement that is cancelled leaves the old key, so from here on it cannot be.
+        txn::commit_phase::begin();
         self.propose(session, |state| {
             Ok([reassign.clone()].into_iter().chain(maps(state)?).collect())
         })

@@ -202,8 +202,10 @@ impl Call<'_> {
             if is_transactional {
                 self.system.notifications.emit(writes)?;
             } else {
-                commit_statement(self.coordinator, state.version(), &mut writes, self.system.wait)
-                    .await?;
+                let (version, wait) = (state.version(), self.system.wait);
+                let sent = commit_statement(self.coordinator, version, &mut writes, wait).await;
+                txn::commit_phase::end();
+                sent?;
             }
         }
         current_lsn(self.coordinator).await.map(lsn)

@@ -139,6 +139,30 @@ fn a_subscription_runs_code_as_the_owner_of_each_table() {
 }
 
 #[test]
+fn an_endless_trigger_ends_with_its_subscription() {
+    let postgres = Postgres::start_with(postgres::program, &["wal_level=logical"]);
+    let (server, mut source) = (Server::new(2), Client::connect(postgres.address()).unwrap());
+    let table = "CREATE TABLE t (id int PRIMARY KEY)";
+    run(
+        &mut source,
+        &format!("{table}; INSERT INTO t VALUES (1); CREATE PUBLICATION p FOR TABLE t"),
+    );
+    server.run(&format!(
+        "{table}; CREATE SEQUENCE begun;
+        CREATE FUNCTION spin() RETURNS trigger LANGUAGE plpgsql
+            AS $$ BEGIN PERFORM nextval('public.begun'); LOOP END LOOP; END $$;
+        CREATE TRIGGER spin BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION spin();
+        ALTER TABLE t ENABLE ALWAYS TRIGGER spin"
+    ));
+    let dsn = postgres.address().dsn();
+    server.run(&format!("CREATE SUBSCRIPTION s CONNECTION '{dsn}' PUBLICATION p"));
+    await_rows(&mut server.client(), "SELECT is_called FROM begun", "t");
+    server.run("ALTER SUBSCRIPTION s DISABLE");
+    let jobs = "SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE '%subscription'";
+    await_rows(&mut server.client(), jobs, "0");
+}
+
+#[test]
 fn rules_and_partitions_beside_a_superusers_table_run_as_their_owner() {
     let server = Server::new(2);
     server.run(

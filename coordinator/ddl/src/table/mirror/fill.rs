@@ -172,7 +172,9 @@ async fn batch(
             LockedRow::Missing => {}
         }
     }
-    match transaction.commit(target.version, &mut writes, session.lock_wait()).await? {
+    let committed = transaction.commit(target.version, &mut writes, session.lock_wait()).await;
+    txn::commit_phase::end();
+    match committed? {
         Committed::At(_) => Ok(skipped),
         Committed::Refused(_) => Err(Report::internal("a mirror has refused a row")),
     }
