@@ -115,6 +115,8 @@ async fn carry_out(
             return say("Nothing is in the way. Nothing was changed.");
         }
         import.create_schema(&script).await?;
+        // Only a new session has the settings that the database has just got.
+        import.target = import.target.again().await?;
     } else if import.arguments.check {
         return say("The import has begun already.");
     }

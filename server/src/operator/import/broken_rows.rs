@@ -16,6 +16,7 @@ use super::tables::RELATIONS;
 /// Each constraint and table to scan, the role that does so, the time zone in which the target
 /// checks the rows, and what follows FROM in a query of the broken rows. A check may call any
 /// role's code, so no superuser evaluates it. The casts make a key's own operator the only match.
+/// Their types have a schema, because a superuser may scan for a foreign key.
 const SCANS: &str = r"
     WITH RECURSIVE changeable AS (
         SELECT conname, conrelid, contypid, pg_get_expr(conbin, conrelid) AS test FROM pg_constraint
@@ -50,24 +51,36 @@ const SCANS: &str = r"
     FROM pg_constraint k JOIN stored s ON s.oid = conrelid JOIN stored r ON r.oid = confrelid,
     LATERAL (
         SELECT string_agg(format('c.%I IS DISTINCT FROM NULL', c.attname), ' AND '),
-            string_agg(format('p.%I::%s OPERATOR(%s.%s) c.%I::%s',
-                p.attname, format_type(oprleft, -1), oprnamespace::regnamespace, oprname,
-                c.attname, format_type(oprright, -1)), ' AND ')
+            string_agg(format('p.%I::%s.%I OPERATOR(%s.%s) c.%I::%s.%I',
+                p.attname, pt.typnamespace::regnamespace, pt.typname, oprnamespace::regnamespace,
+                oprname, c.attname, ct.typnamespace::regnamespace, ct.typname), ' AND ')
         FROM unnest(conkey, confkey, conpfeqop) u (child, parent, equals)
             JOIN pg_attribute c ON (c.attrelid, c.attnum) = (conrelid, child)
             JOIN pg_attribute p ON (p.attrelid, p.attnum) = (confrelid, parent)
-            JOIN pg_operator o ON o.oid = equals) columns (is_given, is_equal)
+            JOIN pg_operator o ON o.oid = equals JOIN pg_type pt ON pt.oid = oprleft
+            JOIN pg_type ct ON ct.oid = oprright) columns (is_given, is_equal)
     WHERE contype = 'f' AND convalidated AND conparentid = 0
         AND to_jsonb(k) ->> 'conperiod' IS DISTINCT FROM 'true'
     ORDER BY 2, 1";
+
+/// The search paths of a scan, until one finds nothing. Only under the first do the names in a
+/// check surely mean what they did, but its functions may need the database's.
+const PATHS: [&str; 2] = ["pg_catalog, pg_temp", "DEFAULT"];
 
 pub(super) async fn check(source: &Side, found: &mut Findings) -> Result<()> {
     let is_superuser = source.is_superuser().await?;
     let scans = source.rows(&SCANS.replace("{}", RELATIONS)).await?;
     for [constraint, table, role, zone, rows] in scans {
-        source.execute(&format!("BEGIN; SET LOCAL TimeZone = {}", quote_literal(&zone))).await?;
-        let is_broken = has_rows(source, &rows, &role, is_superuser).await;
-        source.execute("ROLLBACK").await?;
+        let begin = format!("BEGIN; SET LOCAL TimeZone = {}", quote_literal(&zone));
+        let mut is_broken = Ok(false);
+        for path in PATHS {
+            source.execute(&begin).await?;
+            is_broken = has_rows(source, &rows, &role, path, is_superuser).await;
+            source.execute("ROLLBACK").await?;
+            if matches!(is_broken, Ok(false)) {
+                break;
+            }
+        }
         match is_broken {
             Ok(false) => {}
             Ok(true) => found.problem(
@@ -88,7 +101,13 @@ pub(super) async fn check(source: &Side, found: &mut Findings) -> Result<()> {
 
 /// Looks in the open transaction, which must be rolled back. The code cannot write, and within a
 /// SECURITY DEFINER function it cannot change its role.
-async fn has_rows(source: &Side, rows: &str, role: &str, is_superuser: bool) -> Result<bool> {
+async fn has_rows(
+    source: &Side,
+    rows: &str,
+    role: &str,
+    path: &str,
+    is_superuser: bool,
+) -> Result<bool> {
     let body = quote_literal(&format!("SELECT EXISTS (SELECT FROM {rows})"));
     source
         .change_schema(&format!(
@@ -100,7 +119,7 @@ async fn has_rows(source: &Side, rows: &str, role: &str, is_superuser: bool) -> 
     if is_superuser {
         source.execute(&format!("SET LOCAL SESSION AUTHORIZATION {role}")).await?;
     }
-    source.execute("SET LOCAL search_path TO DEFAULT; SET TRANSACTION READ ONLY").await?;
+    source.execute(&format!("SET LOCAL search_path TO {path}; SET TRANSACTION READ ONLY")).await?;
     source.holds("SELECT pg_temp.has_rows()").await
 }
 

@@ -86,28 +86,36 @@ async fn fetch(name: &str, table: &Table, target: &Side, source: &Side) -> Resul
     sink.finish().await.map_err(source.failed())
 }
 
-/// The statements that delete the surplus copies of each row, and insert the missing ones.
+/// The statements that delete the surplus copies of each row, and insert the missing ones. They run
+/// under the database's search path, where other roles may have created functions and operators, so
+/// every name has its schema.
 fn merge(name: &str, table: &Table) -> String {
     let (rows, line) = (table.rows_of(name), line(table));
-    let present = format!("SELECT t.tableoid, t.ctid, {line} COLLATE \"C\" AS line FROM {rows} t");
+    let bytewise = "COLLATE pg_catalog.\"C\"";
+    let present = format!("SELECT t.tableoid, t.ctid, {line} {bytewise} AS line FROM {rows} t");
     // The text of a value can depend on the search path, so the incoming rows are printed again.
     let wanted = format!(
-        "SELECT line::{name}::pg_catalog.text COLLATE \"C\" AS line, count(*) AS wanted
+        "SELECT line::{name}::pg_catalog.text {bytewise} AS line, pg_catalog.count(*) AS wanted
         FROM pg_temp.incoming GROUP BY 1"
     );
+    let same_line = "w.line OPERATOR(pg_catalog.=) p.line";
     let stored = table.columns.iter().filter(|it| !it.is_generated).map(|it| it.name.as_str());
     let stored: Vec<&str> = stored.collect();
     let values: Vec<String> = stored.iter().map(|column| format!("(whole).{column}")).collect();
     let list = if stored.is_empty() { String::new() } else { format!("({})", stored.join(", ")) };
     format!(
-        "DELETE FROM {rows} WHERE (tableoid, ctid) IN (SELECT tableoid, ctid
-            FROM (SELECT *, row_number() OVER (PARTITION BY line) AS nth FROM ({present}) p) p
-            LEFT JOIN ({wanted}) w USING (line) WHERE nth > coalesce(wanted, 0));
+        "DELETE FROM {rows} WHERE (tableoid, ctid) OPERATOR(pg_catalog.=) ANY (
+            SELECT tableoid, ctid FROM (
+                SELECT *, pg_catalog.row_number() OVER (PARTITION BY line) AS nth
+                FROM ({present}) p) p
+            LEFT JOIN ({wanted}) w ON {same_line}
+            WHERE nth OPERATOR(pg_catalog.>) coalesce(wanted, 0));
         INSERT INTO {name} {list} OVERRIDING SYSTEM VALUE SELECT {} FROM (
-            SELECT line::{name} AS whole FROM ({wanted}) w
-            LEFT JOIN (SELECT line, count(*) AS kept FROM ({present}) p GROUP BY line) p
-                USING (line),
-            generate_series(1, wanted - coalesce(kept, 0)) OFFSET 0) missing",
+            SELECT w.line::{name} AS whole FROM ({wanted}) w LEFT JOIN (
+                SELECT line, pg_catalog.count(*) AS kept FROM ({present}) p GROUP BY line) p
+                ON {same_line},
+            pg_catalog.generate_series(1, wanted OPERATOR(pg_catalog.-) coalesce(kept, 0))
+            OFFSET 0) missing",
         values.join(", ")
     )
 }

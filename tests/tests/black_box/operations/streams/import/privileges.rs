@@ -99,3 +99,30 @@ fn what_the_target_has_already_must_not_add_a_privilege() {
     }
     moving.succeed(&["--check"]);
 }
+
+#[test]
+fn objects_with_built_in_names_do_not_run_in_the_statements_of_the_command() {
+    // An extension's objects stay at the source. The NOT VALID domain makes the rollback copy rows.
+    let schema = "CREATE TABLE codes (code text PRIMARY KEY,
+            tags int[] CHECK (cardinality(tags) < length(current_user)), of text REFERENCES codes);
+        SET session_replication_role = replica; INSERT INTO codes VALUES ('a', '{1}', 'lost');
+        CREATE DOMAIN short AS int; ALTER DOMAIN short ADD CHECK (VALUE < 9) NOT VALID;
+        CREATE DOMAIN public.text AS varchar CHECK (false);
+        CREATE FUNCTION cardinality(int[]) RETURNS int LANGUAGE sql AS 'SELECT 99';
+        CREATE FUNCTION generate_series(int, bigint) RETURNS int LANGUAGE sql AS 'SELECT 1 / 0';
+        ALTER EXTENSION plpgsql ADD DOMAIN public.text;
+        ALTER EXTENSION plpgsql ADD FUNCTION public.cardinality(int[]);
+        ALTER EXTENSION plpgsql ADD FUNCTION public.generate_series(int, bigint);
+        ALTER DATABASE postgres SET search_path = public, pg_catalog";
+    let mut moving = Move::new(programs(), schema);
+    let printed = moving.fail(&["--check"]);
+    assert!(printed.contains("break codes_of_fkey, although"), "{printed}");
+    assert!(printed.contains("1 problem(s)"), "{printed}");
+    run(&mut moving.pair.source, "UPDATE codes SET of = NULL");
+    moving.succeed(&[]);
+    moving.succeed(&["--cutover"]);
+    run(&mut moving.pair.target, "UPDATE codes SET code = 'b'");
+    let printed = moving.succeed(&["--rollback"]);
+    assert!(printed.contains("Copied 1 rows of public.codes back"), "{printed}");
+    assert_eq!(run(&mut moving.pair.source, "SELECT code FROM codes"), "b");
+}

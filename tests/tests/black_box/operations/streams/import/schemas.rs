@@ -242,6 +242,7 @@ fn checks_and_views_get_the_settings_of_the_database() {
     moving.succeed(&["--check"]);
     run(&mut moving.pair.source, "UPDATE sales SET code = NULL");
     moving.succeed(&[]);
+    assert_eq!(run(&mut moving.pair.target, "TABLE days"), "2020-01-02 PT1H");
     moving.succeed(&["--cutover"]);
     assert_eq!(run(&mut moving.pair.target, "TABLE days"), "2020-01-02 PT1H");
     moving.succeed(&["--rollback"]);
