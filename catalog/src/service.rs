@@ -29,8 +29,8 @@ use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use rpc::catalog_api::{
-    CatalogApi, CatalogUpdate, ClockReading, Heartbeat, LeaseGrant, RegisterRequest, Registration,
-    SequenceAnswer, SequenceCall, UpdateStream,
+    CatalogApi, CatalogUpdate, ClockReading, Decisions, Heartbeat, LeaseGrant, RegisterRequest,
+    Registration, SequenceAnswer, SequenceCall, Undecided, UpdateStream,
 };
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
 use rpc::worker_api::Answer;
@@ -520,6 +520,16 @@ impl CatalogApi for CatalogService {
         up_to: Timestamp,
     ) -> Answer<Vec<(GroupId, Timestamp)>> {
         Ok(self.note_decided(group, up_to))
+    }
+
+    async fn exchange_decisions(
+        &self,
+        group: GroupId,
+        up_to: Timestamp,
+        undecided: Undecided,
+    ) -> Answer<Decisions> {
+        let up_to = self.note_decided(group, up_to);
+        Ok(Decisions { up_to, undecided: self.note_undecided(group, undecided) })
     }
 
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use common::ids::{GroupId, LogPosition, Timestamp};
 use rpc::host_api::Closed;
 use serde::{Deserialize, Serialize};
-use storage::Engine;
+use storage::{Engine, UndecidedPrepares};
 use tokio::time::Instant;
 
 /// One announcement.
@@ -24,6 +24,9 @@ pub(crate) struct Progress {
     log_held: LogPosition,
     /// Only now and then: it has an entry for each group of the cluster.
     decided_up_to: Option<HashMap<GroupId, Timestamp>>,
+    /// It comes with `decided_up_to`. Since protocol 17.
+    #[serde(default)]
+    undecided: UndecidedPrepares,
 }
 
 impl Progress {
@@ -37,6 +40,7 @@ impl Progress {
             oldest_snapshot: engine.oldest_snapshot(),
             log_held: engine.log_end().min(engine.log_held()),
             decided_up_to,
+            undecided: if with_decisions { engine.undecided() } else { HashMap::new() },
         }
     }
 }
@@ -70,16 +74,16 @@ impl Announced {
         if let Some(engine) = engine.filter(|engine| engine.log_held() != progress.log_held) {
             engine.hold_log(progress.log_held);
         }
+        if let Some((engine, decided)) = engine.zip(progress.decided_up_to) {
+            engine.set_decided_up_to(decided);
+            engine.set_undecided(progress.undecided);
+        }
         if self.closed.is_some_and(|(closed, _)| closed >= progress.closed) {
             return;
         }
         self.closed = Some((progress.closed, came));
         if let Some(engine) = engine {
             engine.set_oldest_snapshot(progress.oldest_snapshot);
-            progress
-                .decided_up_to
-                .into_iter()
-                .for_each(|decided| engine.set_decided_up_to(decided));
         }
     }
 

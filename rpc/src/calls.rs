@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::advisory_api::{AdvisoryReply, AdvisoryRequest};
 use crate::catalog_api::{
-    CatalogApi, ClockReading, Heartbeat, LeaseGrant, RegisterRequest, Registration, SequenceAnswer,
-    SequenceCall, UpdateStream,
+    CatalogApi, ClockReading, Decisions, Heartbeat, LeaseGrant, RegisterRequest, Registration,
+    SequenceAnswer, SequenceCall, Undecided, UpdateStream,
 };
 use crate::error::RpcError;
 use crate::handover_api::{HandoverReply, HandoverRequest};
@@ -173,6 +173,8 @@ calls! {
     RenewSchemaLease renew_schema_lease(name: String, address: String, seen: CatalogVersion)
         -> LeaseGrant;
     AwaitSchemaLeases await_schema_leases(version: CatalogVersion) -> ();
+    ExchangeDecisions exchange_decisions(group: GroupId, up_to: Timestamp, undecided: Undecided)
+        -> Decisions;
     =>
     async fn watch(&self) -> Answer<UpdateStream> {
         self.0.watch().await

@@ -2,12 +2,13 @@
 //! their form.
 
 use crate::host_api::Members;
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use common::ids::{CatalogVersion, GroupId, LogPosition, Oid, Timestamp, WorkerId};
+use common::ids::{CatalogVersion, GroupId, LogPosition, Oid, Timestamp, TransactionId, WorkerId};
 use futures::Stream;
 use serde::{Deserialize, Serialize};
 
@@ -157,6 +158,22 @@ impl ClockReading {
     pub const FIRST_PROTOCOL: u32 = 8;
 }
 
+/// The only prepares of a group below a timestamp that have no durable decision there.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Undecided {
+    pub below: Timestamp,
+    pub transactions: BTreeSet<TransactionId>,
+}
+
+/// What the groups have reported of their prepares.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Decisions {
+    /// The answer of [`CatalogApi::prepares_decided`].
+    pub up_to: Vec<(GroupId, Timestamp)>,
+    /// Only of the groups that have named a transaction.
+    pub undecided: Vec<(GroupId, Undecided)>,
+}
+
 /// The step to a later catalog state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CatalogUpdate {
@@ -235,6 +252,14 @@ pub trait CatalogApi: Send + Sync {
         group: GroupId,
         up_to: Timestamp,
     ) -> Answer<Vec<(GroupId, Timestamp)>>;
+    /// The same with the prepares that hold `up_to` back, so that one of them does not make the
+    /// groups remember all later commits. Since [`crate::worker_api::OUTCOMES_PROTOCOL`].
+    async fn exchange_decisions(
+        &self,
+        group: GroupId,
+        up_to: Timestamp,
+        undecided: Undecided,
+    ) -> Answer<Decisions>;
 
     /// Reports the oldest snapshot that a node still reads, and learns the oldest in the cluster:
     /// what is older may go.

@@ -12,8 +12,8 @@ use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use parking_lot::Mutex;
 use redb::StorageBackend;
 use rpc::catalog_api::{
-    CatalogApi, Heartbeat, LeaseGrant, RegisterRequest, Registration, SequenceAnswer, SequenceCall,
-    UpdateStream,
+    CatalogApi, Decisions, Heartbeat, LeaseGrant, RegisterRequest, Registration, SequenceAnswer,
+    SequenceCall, Undecided, UpdateStream,
 };
 use rpc::error::RpcError;
 use rpc::worker_api::Answer;
@@ -138,6 +138,18 @@ impl CatalogApi for CatalogClient {
     ) -> Answer<Vec<(GroupId, Timestamp)>> {
         self.call("votes_decided", move |catalog| async move {
             catalog.prepares_decided(group, up_to).await
+        })
+        .await
+    }
+
+    async fn exchange_decisions(
+        &self,
+        group: GroupId,
+        up_to: Timestamp,
+        undecided: Undecided,
+    ) -> Answer<Decisions> {
+        self.call("votes_decided", move |catalog| async move {
+            catalog.exchange_decisions(group, up_to, undecided).await
         })
         .await
     }

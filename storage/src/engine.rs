@@ -31,7 +31,7 @@ use crate::memtable::{Dropped, SortedFrame};
 use crate::record::{Frame, Record, TransactionState};
 use crate::space::{Demand, Space};
 use crate::sync_marker::SyncMarker;
-use crate::transactions::TransactionTable;
+use crate::transactions::{TransactionTable, UndecidedPrepares};
 use crate::view::{Layers, View};
 
 mod background;
@@ -119,6 +119,8 @@ pub(crate) struct Shared {
     pub(crate) forgotten_below: AtomicU64,
     /// Below which timestamps the prepares of each group have their decisions.
     pub(crate) decided_up_to: RwLock<HashMap<GroupId, Timestamp>>,
+    /// See [`Engine::set_undecided`].
+    pub(crate) undecided: RwLock<UndecidedPrepares>,
     pub(crate) hold: AtomicU64,
     pub(crate) checkpoint_position: AtomicU64,
     pub(crate) active_bytes: AtomicUsize,
@@ -478,6 +480,17 @@ impl Engine {
     /// committed below them need not be remembered for them.
     pub fn set_decided_up_to(&self, decided: HashMap<GroupId, Timestamp>) {
         *self.shared.decided_up_to.write() = decided;
+    }
+
+    /// Names the prepares that hold [`Self::set_decided_up_to`] back. Other commits below the
+    /// timestamp of a group need not be remembered for it.
+    pub fn set_undecided(&self, undecided: UndecidedPrepares) {
+        *self.shared.undecided.write() = undecided;
+    }
+
+    /// What [`Self::set_undecided`] said last.
+    pub fn undecided(&self) -> UndecidedPrepares {
+        self.shared.undecided.read().clone()
     }
 
     /// Takes the limits of memtables, leaves and columns from other options. The page caches keep

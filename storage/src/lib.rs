@@ -97,6 +97,7 @@ pub use engine::{
 pub use error::StorageError;
 pub use record::{Change, Frame, Record, TransactionState};
 pub use snapshot::{Export, Import};
+pub use transactions::UndecidedPrepares;
 pub use view::{
     ColumnVisitor, Gap, History, Piece, Progress, ReadOutcome, ScanEnd, ScanRange, View, Visitor,
 };

@@ -11,7 +11,7 @@
 //! ([`Undone`]). A version's key has the timestamp of its writing, so that says it all, however
 //! many versions there are; the flush drops them in time.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use common::ids::IdMap;
@@ -26,6 +26,9 @@ const SHARDS: usize = 32;
 const REMEMBERED_DECISIONS: u64 = 65_536;
 /// So are all that lie within this many timestamps of the newest one: about ten seconds.
 const REMEMBERED_SPAN: u64 = 10_000_000 << 10;
+
+/// For some groups: a timestamp, and their only prepares below it that have no decision.
+pub type UndecidedPrepares = HashMap<GroupId, (Timestamp, BTreeSet<TransactionId>)>;
 
 /// See [`REMEMBERED_DECISIONS`].
 pub(crate) fn remembered_decisions() -> usize {
@@ -115,11 +118,19 @@ impl Entry {
         }
     }
 
-    /// Whether a group may still ask what became of it: one that has prepared below its commit
-    /// timestamp, and has no decision for all of that.
-    pub(crate) fn may_be_asked(&self, decided_up_to: &HashMap<GroupId, Timestamp>) -> bool {
+    /// Whether a group may still ask what became of it: a participant that is not known to have
+    /// its decision.
+    pub(crate) fn may_be_asked(
+        &self,
+        id: TransactionId,
+        decided_up_to: &HashMap<GroupId, Timestamp>,
+        undecided: &UndecidedPrepares,
+    ) -> bool {
         let State::Committed { at, participants, .. } = &self.state else { return false };
-        !participants.iter().all(|group| decided_up_to.get(group).is_some_and(|up_to| at < up_to))
+        !participants.iter().all(|group| {
+            decided_up_to.get(group).is_some_and(|up_to| at < up_to)
+                || undecided.get(group).is_some_and(|(below, ids)| at < below && !ids.contains(&id))
+        })
     }
 
     /// The timestamp by which a decision ages: that of the commit, or the id of an abort.
@@ -338,12 +349,21 @@ mod tests {
         let may_be_asked = |reported: &[(u32, u64)]| {
             let reported =
                 reported.iter().map(|(group, up_to)| (GroupId(*group), Timestamp(*up_to)));
-            entry.may_be_asked(&reported.collect())
+            entry.may_be_asked(id, &reported.collect(), &HashMap::new())
         };
         assert!(may_be_asked(&[]), "nobody has reported anything");
         assert!(may_be_asked(&[(1, 20)]), "the other one has not reported anything");
         assert!(may_be_asked(&[(1, 20), (2, 10)]), "its prepare at 10 may be the one");
         assert!(!may_be_asked(&[(1, 20), (2, 11)]));
+
+        let may_be_asked_beside = |below: u64, other: u64| {
+            let named = (Timestamp(below), BTreeSet::from([TransactionId(other)]));
+            let up_to = HashMap::from([(GroupId(1), Timestamp(20)), (GroupId(2), Timestamp(3))]);
+            entry.may_be_asked(id, &up_to, &HashMap::from([(GroupId(2), named)]))
+        };
+        assert!(!may_be_asked_beside(11, 2), "only another transaction is undecided");
+        assert!(may_be_asked_beside(11, 5), "this one is undecided");
+        assert!(may_be_asked_beside(10, 2), "the report does not reach its prepare");
 
         // A commit by one group alone, and an abort, are nobody else's affair.
         table.apply(
@@ -354,8 +374,8 @@ mod tests {
             &Record::Decide { transaction: TransactionId(7), outcome: None },
             LogPosition(4),
         );
-        for id in [6, 7] {
-            assert!(!table.entry(TransactionId(id)).unwrap().may_be_asked(&HashMap::new()));
+        for id in [6, 7].map(TransactionId) {
+            assert!(!table.entry(id).unwrap().may_be_asked(id, &HashMap::new(), &HashMap::new()));
         }
     }
 }

@@ -32,6 +32,7 @@ impl Call {
                     | CatalogCall::Heartbeat { .. }
                     | CatalogCall::CoordinatorAlive { .. }
                     | CatalogCall::PreparesDecided { .. }
+                    | CatalogCall::ExchangeDecisions { .. }
                     | CatalogCall::OldestSnapshot { .. }
                     | CatalogCall::RenewSchemaLease { .. },
                 ..

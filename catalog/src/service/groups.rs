@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use common::ids::{GroupId, Timestamp};
+use rpc::catalog_api::Undecided;
 
 use super::CatalogService;
 use crate::error::CatalogError;
@@ -25,6 +26,8 @@ use crate::state::changes::Change;
 pub(super) struct Reports {
     /// The point up to which each group's prepares are decided.
     decided: HashMap<GroupId, Timestamp>,
+    /// The prepares that hold those points back.
+    undecided: BTreeMap<GroupId, Undecided>,
     /// Since when a created group has been unused, or if it is closed, done.
     since: BTreeMap<GroupId, Timestamp>,
 }
@@ -71,6 +74,19 @@ impl CatalogService {
             .map(|(group, up_to)| (*group, *up_to))
             .chain([(GroupId::CATALOG, own)])
             .collect()
+    }
+
+    /// See [`rpc::catalog_api::CatalogApi::exchange_decisions`].
+    pub(super) fn note_undecided(
+        &self,
+        group: GroupId,
+        undecided: Undecided,
+    ) -> Vec<(GroupId, Undecided)> {
+        let state = self.state();
+        let all = &mut self.groups.lock().undecided;
+        all.insert(group, undecided);
+        all.retain(|id, it| !it.transactions.is_empty() && state.group(*id).is_some());
+        all.iter().map(|(id, it)| (*id, it.clone())).collect()
     }
 
     /// Closes and drops the groups whose time has come.

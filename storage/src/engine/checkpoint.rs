@@ -253,14 +253,14 @@ impl Shared {
         let position = LogPosition(self.checkpoint_position.load(Ordering::Acquire));
         let entries = self.transactions.entries();
         let bound = self.raise_forgotten_below(&entries);
-        let decided_up_to = self.decided_up_to.read();
+        let (decided_up_to, undecided) = (self.decided_up_to.read(), self.undecided.read());
         let mut decided: Vec<_> = entries
             .into_iter()
-            .filter(|(_, entry)| !entry.may_be_asked(&decided_up_to))
+            .filter(|(id, entry)| !entry.may_be_asked(*id, &decided_up_to, &undecided))
             .filter_map(|(id, entry)| Some((entry.decided()?, id, entry.time(id)?)))
             .filter(|(decided, ..)| *decided <= position)
             .collect();
-        drop(decided_up_to);
+        drop((decided_up_to, undecided));
         // The latest decisions of the log stay too: they refuse the late calls of old transactions.
         decided.sort_unstable();
         decided.truncate(decided.len().saturating_sub(remembered_decisions()));

@@ -94,6 +94,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
         oldest_snapshot: AtomicU64::new(opened.oldest_snapshot.0),
         forgotten_below: AtomicU64::new(0),
         decided_up_to: RwLock::default(),
+        undecided: RwLock::default(),
         checkpoint_position: AtomicU64::new(state.position.0),
         active_bytes: AtomicUsize::new(0),
         frozen_bytes: AtomicUsize::new(0),

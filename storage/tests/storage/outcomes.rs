@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use common::ids::{GroupId, Timestamp, TransactionId};
 use storage::{Engine, TransactionState};
@@ -40,4 +40,22 @@ fn old_commits_are_forgotten_under_an_old_snapshot_and_the_engine_says_how_far()
     let last_forgotten = (1..=COMMITS).rfind(|number| !is_remembered(&engine, *number)).unwrap();
     assert!(Timestamp(last_forgotten * STEP + 1) < engine.forgotten_below());
     assert!(engine.forgotten_below() < Timestamp((COMMITS - 65_000) * STEP));
+}
+
+#[test]
+fn an_undecided_prepare_keeps_only_its_own_commit() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path());
+    let mut frame = prepare(STEP, STEP + 1);
+    frame.extend(prepare(2 * STEP, 2 * STEP + 1));
+    frame.extend((1..=COMMITS).flat_map(|number| decide(number * STEP, Some(number * STEP + 1))));
+    engine.append(&[frame]).unwrap();
+    let reported = [(GroupId(1), Timestamp::MAX), (GroupId(2), Timestamp(STEP + 1))];
+    engine.set_decided_up_to(HashMap::from(reported));
+    engine.checkpoint().unwrap();
+    assert!(is_remembered(&engine, 1) && is_remembered(&engine, 2));
+    let undecided = (Timestamp(COMMITS * STEP), BTreeSet::from([TransactionId(STEP)]));
+    engine.set_undecided(HashMap::from([(GroupId(2), undecided)]));
+    engine.checkpoint().unwrap();
+    assert!(is_remembered(&engine, 1) && !is_remembered(&engine, 2));
 }

@@ -19,8 +19,8 @@ use common::sqlstate::SqlState;
 use futures::{Stream, StreamExt, stream};
 use rpc::advisory_api::{AdvisoryReply, AdvisoryRequest};
 use rpc::catalog_api::{
-    CatalogApi, CatalogUpdate, Heartbeat, LeaseGrant, RegisterRequest, Registration,
-    SequenceAnswer, SequenceCall, UpdateStream,
+    CatalogApi, CatalogUpdate, Decisions, Heartbeat, LeaseGrant, RegisterRequest, Registration,
+    SequenceAnswer, SequenceCall, Undecided, UpdateStream,
 };
 use rpc::coordinator_api::{
     ActivityState, CoordinatorApi, Notified, SessionEnd, SessionInfo, SessionLock, StatementInfo,
@@ -561,6 +561,15 @@ impl CatalogApi for FakeCatalog {
         up_to: Timestamp,
     ) -> Answer<Vec<(GroupId, Timestamp)>> {
         Ok(vec![(group, up_to), (GroupId(1), Timestamp(2))])
+    }
+
+    async fn exchange_decisions(
+        &self,
+        group: GroupId,
+        up_to: Timestamp,
+        undecided: Undecided,
+    ) -> Answer<Decisions> {
+        Ok(Decisions { up_to: vec![(group, up_to)], undecided: vec![(group, undecided)] })
     }
 
     async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {

@@ -1,12 +1,16 @@
 //! The exchanges with the catalog that say what may be forgotten: the oldest snapshot, and the
 //! decisions that every group has.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::Report;
 use common::ids::Timestamp;
 use rpc::beat::{REPORT, before_beat};
+use rpc::catalog_api::{Decisions, Undecided};
+use rpc::error::is_unknown_call;
+use rpc::worker_api::OUTCOMES_PROTOCOL;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
@@ -30,13 +34,35 @@ impl Core {
 async fn exchange_decisions(core: &Arc<Core>) -> Result<(), Report> {
     let is_closed = core.cache.current().group(core.id).is_some_and(|group| group.is_closed)
         && core.closing.close(&core.engine, &core.pipeline, &core.participants).await?;
-    let up_to = match is_closed {
-        true => Timestamp::MAX,
-        false => core.decided_up_to(core.oracle.recent(SNAPSHOTS / 4).await?).await?,
+    let (up_to, undecided) = match is_closed {
+        true => {
+            (Timestamp::MAX, Undecided { below: Timestamp::MAX, transactions: BTreeSet::new() })
+        }
+        false => core.decisions(core.oracle.recent(SNAPSHOTS / 4).await?).await?,
     };
-    let all = core.catalog.prepares_decided(core.id, up_to).await?;
-    core.engine.set_decided_up_to(all.into_iter().collect());
+    let all = report_decisions(core, up_to, undecided).await?;
+    core.engine.set_decided_up_to(all.up_to.into_iter().collect());
+    let undecided =
+        all.undecided.into_iter().map(|(group, it)| (group, (it.below, it.transactions)));
+    core.engine.set_undecided(undecided.collect());
     Ok(())
+}
+
+/// An older catalog takes only the timestamp.
+async fn report_decisions(
+    core: &Core,
+    up_to: Timestamp,
+    undecided: Undecided,
+) -> Result<Decisions, Report> {
+    let is_upgraded = core.cache.current().all_speak(OUTCOMES_PROTOCOL);
+    if is_upgraded {
+        match core.catalog.exchange_decisions(core.id, up_to, undecided).await {
+            Err(error) if is_unknown_call(&error) => {}
+            answer => return answer,
+        }
+    }
+    let up_to = core.catalog.prepares_decided(core.id, up_to).await?;
+    Ok(Decisions { up_to, undecided: Vec::new() })
 }
 
 /// Learns what may be forgotten, until `stop`.

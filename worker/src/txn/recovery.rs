@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{RelationId, Timestamp};
+use rpc::catalog_api::Undecided;
 use rpc::locks::LockMode;
 use storage::{RecoveredTransaction, TransactionState};
 
@@ -20,6 +21,8 @@ use crate::txn::protocol::{LAST_STAGE, abort_frame};
 /// When a recovered participant was last heard of. Its decision may have been lost, so it asks for
 /// the outcome at once.
 pub(crate) const NEVER_HEARD: Duration = Duration::ZERO;
+/// How many undecided transactions a report names.
+const UNDECIDED_MAX: usize = 4096;
 
 impl Core {
     /// Takes up what was open when the worker stopped: transactions without a prepare are aborted,
@@ -95,22 +98,34 @@ impl Core {
     /// A timestamp below which every prepare of this worker has a durable decision. The oracle has
     /// passed `now`.
     pub(crate) async fn decided_up_to(&self, now: Timestamp) -> Result<Timestamp> {
+        Ok(self.decisions(now).await?.0)
+    }
+
+    /// The same, with the prepares that hold it back.
+    pub(crate) async fn decisions(&self, now: Timestamp) -> Result<(Timestamp, Undecided)> {
         // Prepares at or below it are applied then; later ones are above it.
         self.pipeline.settle(now).await;
         let undecided = self.participants.all().into_iter().filter_map(|participant| {
             match self.engine.transaction_state(participant.id) {
-                TransactionState::Prepared { at, .. } => Some(at),
+                TransactionState::Prepared { at, .. } => Some((at, participant.id)),
                 TransactionState::Open
                 | TransactionState::Committed(_)
                 | TransactionState::Aborted
                 | TransactionState::Unknown => None,
             }
         });
-        let up_to = undecided.min().unwrap_or(now).min(now);
+        let mut undecided: Vec<_> = undecided.filter(|(at, _)| *at < now).collect();
+        undecided.sort_unstable();
+        let time_of = |position: usize| undecided.get(position).map_or(now, |(at, _)| *at);
+        let (up_to, below) = (time_of(0), time_of(UNDECIDED_MAX));
+        let transactions = undecided.iter().take(UNDECIDED_MAX).map(|(_, id)| *id).collect();
         // Decisions are appended without a sync. After a crash this worker would ask for one that
         // the others have forgotten.
         self.pipeline.sync().await?;
         self.pipeline.confirm().await?;
-        if self.pipeline.has_doubts() { Err(WorkerError::InDoubt) } else { Ok(up_to) }
+        if self.pipeline.has_doubts() {
+            return Err(WorkerError::InDoubt);
+        }
+        Ok((up_to, Undecided { below, transactions }))
     }
 }

@@ -2,7 +2,7 @@
 
 use common::ids::{GroupId, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
-use rpc::catalog_api::CatalogApi;
+use rpc::catalog_api::{CatalogApi, Undecided};
 use rpc::identity::CatalogPosition;
 use rpc::worker_api::*;
 use storage::disk::FaultPoint;
@@ -265,6 +265,29 @@ async fn a_decision_is_durable_before_the_others_may_forget_it() {
         cluster.worker(1).prepare_outcome_of(transaction).await.unwrap(),
         PrepareOutcome::Decided(Outcome::Committed(at))
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_prepare_that_stays_undecided_is_reported_by_name() {
+    let cluster = Cluster::start(1).await;
+    let table = cluster.table(1).await;
+    // Its other participant cannot be reached.
+    let stuck = cluster.begin().await;
+    let since = prepared(&cluster, stuck, update(&cluster, &table, 1, 1)).await;
+    let later = cluster.begin().await;
+    let at = prepared(&cluster, later, update(&cluster, &table, 2, 1)).await;
+    cluster.worker(1).decide(later, Outcome::Committed(at)).await.unwrap();
+    until(async || {
+        let none = Undecided { below: Timestamp::MIN, transactions: Default::default() };
+        let all = cluster.service.exchange_decisions(GroupId(2), Timestamp::MIN, none).await;
+        let all = all.unwrap();
+        all.up_to.contains(&(GroupId(1), since))
+            && all
+                .undecided
+                .iter()
+                .any(|(_, it)| it.below > at && it.transactions.iter().eq([&stuck]))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
