@@ -112,6 +112,9 @@ pub struct Routine {
     /// False for a routine from before data format 6, whose signature has `text` for `refcursor`.
     #[serde(default)]
     pub knows_refcursor: bool,
+    /// The statements of a body in RETURN or BEGIN ATOMIC form, which say what it depends on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub resolved: Vec<Stored>,
 }
 
 /// What an aggregate is made of.
@@ -224,6 +227,7 @@ pub(crate) mod tests {
             result_domain: None,
             aggregate: None,
             knows_refcursor: true,
+            resolved: Vec::new(),
         }
     }
 

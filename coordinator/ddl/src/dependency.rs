@@ -2,8 +2,10 @@
 //! makes with CASCADE.
 //!
 //! There is one file for each kind of object that others depend on: relations, columns, unique
-//! keys, routines and types. `constant_dependents` has the definitions that only name an object.
+//! keys, routines and types. `constant_dependents` has the definitions that only name an object,
+//! and `body_dependents` the routines whose bodies use one.
 
+pub(crate) mod body_dependents;
 pub(crate) mod column_dependents;
 pub(crate) mod constant_dependents;
 pub(crate) mod extension_dependents;

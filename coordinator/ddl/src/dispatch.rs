@@ -13,7 +13,9 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::transaction_control::end_implicit;
 use syntax::statement::Statement;
+use syntax::statement::extension::Action;
 use syntax::statement::role::RoleStatement;
+use syntax::statement::user_type::TypeAction;
 use syntax::table::action::TableAction;
 
 use crate::change::consequences::Consequences;
@@ -104,7 +106,7 @@ async fn execute_plain(
                 }
                 let consequences = Consequences::begin(session);
                 let done = truncate::truncate(session, truncate, is_alone).await?;
-                consequences.carry_out(session).await.map(|()| done)
+                consequences.carry_out(session, false).await.map(|()| done)
             };
             let done = Box::pin(work).await;
             end_alone(session, is_alone, done).await
@@ -146,7 +148,7 @@ async fn execute_in_transaction(
         execute_open(NewestRows::of(session).await?.session(), prepared, tree, parameters).await
     };
     let done = match work.await {
-        Ok(done) => Box::pin(consequences.carry_out(session)).await.map(|()| done),
+        Ok(done) => Box::pin(consequences.carry_out(session, cascades(tree))).await.map(|()| done),
         failed => failed,
     };
     if is_online && done.is_ok() {
@@ -167,6 +169,24 @@ async fn execute_in_transaction(
         _ => {}
     }
     Ok(done)
+}
+
+/// Whether a statement drops what depends on the objects that it drops.
+fn cascades(tree: &Statement) -> bool {
+    match tree {
+        Statement::Drop(statement) => statement.cascade,
+        Statement::AlterTable(alter) => alter
+            .actions
+            .iter()
+            .any(|it| matches!(it, TableAction::DropColumn { cascade: true, .. })),
+        Statement::Type(statement) => match &statement.action {
+            TypeAction::AlterAttributes(all) => all.iter().any(|(_, cascade)| *cascade),
+            _ => false,
+        },
+        Statement::Extension(it) => matches!(it.action, Action::Drop { cascade: true, .. }),
+        Statement::Role(it) => matches!(**it, RoleStatement::DropOwned { cascade: true, .. }),
+        _ => false,
+    }
 }
 
 /// Whether the rows that a statement reads are those of a user's query, which sees the

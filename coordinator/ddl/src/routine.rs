@@ -9,4 +9,4 @@ mod casts;
 mod operators;
 mod parameters;
 pub(crate) mod routines;
-mod standard_body;
+pub(crate) mod standard_body;

@@ -36,6 +36,7 @@ pub(crate) fn columns(format: ExplainFormat) -> Vec<OutputColumn> {
         ty: formats::column_type(format).into(),
         origin: None,
         collation: None,
+        has_two_collations: false,
     }]
 }
 

@@ -406,6 +406,7 @@ fn utility_columns(statement: &BoundStatement) -> Vec<OutputColumn> {
         ty: Scalar::Text.into(),
         origin: None,
         collation: None,
+        has_two_collations: false,
     };
     match statement {
         BoundStatement::Explain { format, .. } => explain::columns(*format),

@@ -34,6 +34,8 @@ pub struct OutputColumn {
     pub origin: Option<(Oid, i16)>,
     /// The collation, if it is another than the database's.
     pub collation: Option<Collation>,
+    /// It is made of texts whose collations contradict each other.
+    pub has_two_collations: bool,
 }
 
 /// A query: the plan's output columns are `columns`, in order (the plan's own names are opaque).

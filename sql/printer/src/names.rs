@@ -54,19 +54,47 @@ impl Printer<'_> {
             (Datum::Oid(oid), Scalar::Regproc) => Some(self.routine_name(Oid(*oid)))
                 .filter(|_| self.settings.routines.by_oid(Oid(*oid)).is_some()),
             (Datum::Oid(oid), Scalar::Regprocedure) => self.routine_signature(Oid(*oid)),
+            (Datum::Oid(oid), Scalar::Regoperator) => self.operator_signature(Oid(*oid)),
+            (Datum::Oid(oid), Scalar::Regnamespace) => {
+                self.catalog.schema_name(Oid(*oid)).map(|name| quote_ident(&name))
+            }
+            (Datum::Oid(oid), Scalar::Regcollation) => {
+                self.settings.types.collation_by_oid(Oid(*oid)).map(|it| self.collation_name(it))
+            }
             _ => self.search_object(value, ty),
         };
         named.unwrap_or_else(|| to_text(value, ty, &self.settings.format))
     }
 
-    /// A user-defined function with the types of its arguments.
+    /// A user-defined routine with the types of its arguments.
     fn routine_signature(&self, oid: Oid) -> Option<String> {
-        let parameters = self.settings.routines.by_oid(oid)?.parameters.iter();
-        let types = parameters.map(|parameter| match &parameter.ty {
+        let routine = self.settings.routines.by_oid(oid)?;
+        let types: Vec<String> =
+            routine.parameters.iter().map(|it| self.parameter_type(&it.ty)).collect();
+        Some(format!("{}({})", self.routine_name(oid), types.join(",")))
+    }
+
+    /// A user-defined operator with the types of its operands.
+    fn operator_signature(&self, oid: Oid) -> Option<String> {
+        let SessionSettings { routines, search_path, .. } = self.settings;
+        let operator = &routines.operator(oid)?.signature;
+        let mut types: Vec<String> =
+            operator.parameters.iter().map(|it| self.parameter_type(&it.ty)).collect();
+        if types.len() == 1 {
+            types.insert(0, "NONE".to_owned());
+        }
+        let name = match search_path.contains(&operator.schema) {
+            true => operator.name.clone(),
+            false => format!("{}.{}", quote_ident(&operator.schema), operator.name),
+        };
+        Some(format!("{name}({})", types.join(",")))
+    }
+
+    fn parameter_type(&self, ty: &RoutineType) -> String {
+        match ty {
             RoutineType::Value(ty) => self.type_name(ty.without_typmod()),
             RoutineType::Polymorphic(name) => name.clone(),
-        });
-        Some(format!("{}({})", self.routine_name(oid), types.collect::<Vec<_>>().join(",")))
+        }
     }
 
     /// The name of a text search configuration or dictionary, with its schema if the search path

@@ -4,6 +4,7 @@
 //! - A sequence that is changed or dropped is locked against its users.
 //! - The key of a composite value has each of its attributes. So a table is rewritten if a type in
 //!   its storage key, or in the key of one of its indexes, has gained or lost one.
+//! - A routine follows what its body uses ([`body_dependents`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,15 +17,17 @@ use common::error::Report;
 use common::ids::Oid;
 use executor::session::SessionState;
 use partition::key::KeyColumn;
+use schema::schema_view::SchemaView;
 
 use crate::change::transaction::NewestRows;
 use crate::definition::table_builder::compare_bytes;
+use crate::dependency::body_dependents;
 use crate::sequence;
 use crate::table::rewrite::{Rewrite, rewrite};
 
 /// The catalog before a statement.
 pub(crate) struct Consequences {
-    state: Arc<CatalogState>,
+    view: Arc<SchemaView>,
     /// The same without the transaction's changes.
     committed: Arc<CatalogState>,
     /// How many changes the transaction had then.
@@ -35,14 +38,21 @@ impl Consequences {
     /// A statement begins.
     pub(crate) fn begin(session: &SessionState) -> Self {
         let committed = session.coordinator.state();
-        let state = session.state();
-        session.sequences.forget_undone(&state);
+        let view = session.view();
+        session.sequences.forget_undone(view.state());
         let changes = session.schema_changes.as_ref().map_or(0, |own| own.len());
-        Self { state, committed, changes }
+        Self { view, committed, changes }
     }
 
-    /// The statement has made its changes.
-    pub(crate) async fn carry_out(self, session: &mut SessionState) -> Result<(), Report> {
+    /// The statement has made its changes, with CASCADE or without.
+    pub(crate) async fn carry_out(
+        self,
+        session: &mut SessionState,
+        cascade: bool,
+    ) -> Result<(), Report> {
+        if session.schema_changes.as_ref().is_some_and(|own| own.len() > self.changes) {
+            Box::pin(body_dependents::follow(session, &self.view, cascade)).await?;
+        }
         let Some(own) = &session.schema_changes else { return Ok(()) };
         let changes = own.since(self.changes);
         for change in &changes {
@@ -55,8 +65,8 @@ impl Consequences {
         // A table's columns are the attributes of its row type.
         if changes.iter().any(|it| matches!(it, Change::AlterType(_) | Change::AlterTable(_))) {
             let (committed, after) = (session.coordinator.state(), session.state());
-            let mut tables = changed_tables(&self.state, &after);
-            tables.retain(|table| has_outdated_keys(&self.state, &after, *table));
+            let mut tables = changed_tables(self.view.state(), &after);
+            tables.retain(|table| has_outdated_keys(self.view.state(), &after, *table));
             // Others may have stored more keys while the statement waited for a lock.
             let mut theirs = changed_tables(&self.committed, &committed);
             theirs.retain(|table| has_outdated_keys(&committed, &after, *table));

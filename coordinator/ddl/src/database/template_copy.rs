@@ -9,10 +9,11 @@ use catalog::objects::databases::Database;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use catalog::state::databases::DatabaseCopy;
+use common::composites::{decode_record, encode_record};
 use common::datum::Datum;
-use common::error::Report;
+use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, Oid};
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
 use functions::context::SessionSettings;
 use rpc::catalog_api::SequenceCall;
@@ -202,9 +203,12 @@ async fn copy_rows(
     }
 }
 
-/// Whether a type is `regclass` or one of its relatives, or an array of one.
+/// Whether a type is `regclass` or one of its relatives, or has one in its elements or fields.
 fn names_objects(ty: SqlType) -> bool {
-    matches!(ty.scalar, common::object_name!())
+    match ty.scalar {
+        Scalar::Row(row) => row.definition().visible().any(|(_, field)| names_objects(field.ty)),
+        scalar => matches!(scalar, common::object_name!()),
+    }
 }
 
 /// Whether a table is a partition whose bounds, or those above it, are values of such a type.
@@ -224,6 +228,18 @@ fn renumbered(
 ) -> Result<Datum, Report> {
     Ok(match value {
         Datum::Array(all) => Datum::Array(all.try_map(|it| renumbered(it, objects, is_changed))?),
+        Datum::Bytea(row) => {
+            let mut fields = decode_record(row).map_err(|error| error.report())?;
+            let mut has_changed = false;
+            for (_, field) in fields.iter_mut().filter(|(ty, _)| names_objects(*ty)) {
+                *field = renumbered(field, objects, &mut has_changed)?;
+            }
+            *is_changed |= has_changed;
+            match has_changed {
+                true => Datum::Bytea(encode_record(&fields).map_err(|error| error.report())?),
+                false => value.clone(),
+            }
+        }
         Datum::Oid(old) => {
             let new = objects.get(&Oid(*old)).map_or(*old, |new| new.0);
             *is_changed |= new != *old;

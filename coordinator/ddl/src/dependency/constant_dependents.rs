@@ -1,5 +1,6 @@
 //! The definitions that name a dropped object without reading it: a relation in a `regclass`
-//! constant, a type in a cast or a `regtype` constant, a collation after COLLATE.
+//! constant, a type in a cast or a `regtype` constant, a collation after COLLATE or in a
+//! `regcollation` constant, a schema in a `regnamespace` constant.
 //!
 //! They are sought once DROP knows everything else that goes. What goes with them may be named by
 //! further definitions, so the search is repeated until it finds nothing.
@@ -17,7 +18,7 @@ use types::text::quoting::quote_ident;
 
 use crate::dependency::routine_dependents::{Caller, Removals, users};
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::describe_relation;
+use crate::lookup::descriptions::{describe_relation, operator_signature, routine_signature};
 
 /// Adds the changes that remove these definitions; 2BP01 if there is one and no CASCADE.
 pub(crate) fn drop_naming(
@@ -75,6 +76,7 @@ fn gone_objects(context: &DdlContext, changes: &[Change]) -> BTreeSet<Oid> {
             | Change::DropSequence(oid)
             | Change::DropType(oid)
             | Change::DropCollation(oid)
+            | Change::DropSchema(oid)
             | Change::DropRule(oid) => gone.extend([*oid]),
             Change::OfRoles(change) => {
                 if let RoleChange::DropPolicy(oid) = &**change {
@@ -134,7 +136,8 @@ fn stays(caller: &Caller, gone: &BTreeSet<Oid>, changes: &[Change]) -> bool {
     }
 }
 
-fn described(context: &DdlContext, object: Oid) -> String {
+/// An object as messages name it.
+pub(super) fn described(context: &DdlContext, object: Oid) -> String {
     let state = &context.state;
     let ty = state.user_type(object).map(|ty| format!("type {}", ty.value_type().plain_name()));
     let index = || state.index(object).map(|it| format!("index {}", quote_ident(&it.name)));
@@ -142,5 +145,14 @@ fn described(context: &DdlContext, object: Oid) -> String {
         let collation = context.settings.types.collation_by_oid(object)?;
         Some(format!("collation {}", quote_ident(&collation.definition().name)))
     };
-    ty.or_else(index).or_else(collation).unwrap_or_else(|| describe_relation(context, object))
+    let schema = || state.schema(object).map(|it| format!("schema {}", quote_ident(&it.name)));
+    let routine = || state.routine(object).map(|it| format!("function {}", routine_signature(it)));
+    let operator =
+        || state.operator(object).map(|it| format!("operator {}", operator_signature(context, it)));
+    ty.or_else(index)
+        .or_else(collation)
+        .or_else(schema)
+        .or_else(routine)
+        .or_else(operator)
+        .unwrap_or_else(|| describe_relation(context, object))
 }

@@ -21,6 +21,7 @@ use syntax::statement::routine::{
     ArgumentSyntax, ArgumentWord, RoutineName, RoutineStatement, RoutineWord,
 };
 
+use crate::dependency::body_dependents;
 use crate::role::owners::{required, roles_of};
 use crate::role::role_dependents::owned_objects;
 use crate::role::roles::{Work, is_bootstrap};
@@ -53,6 +54,8 @@ pub(super) async fn drop_objects(
     for (publication, _) in owned.iter().filter(|(_, kind)| *kind == "publication") {
         crate::publication::drop(session, *publication).await?;
     }
+    let oids: Vec<Oid> = owned.iter().map(|(oid, _)| *oid).collect();
+    body_dependents::release(session, &oids).await?;
     let goes_with_range = |oid: Oid| {
         state
             .user_type(oid)

@@ -24,10 +24,18 @@ pub(crate) fn stored_default(
     ty: SqlType,
     context: &DdlContext,
 ) -> Result<Stored, Report> {
-    let names_routine = !ty.is_array && matches!(ty.scalar, Scalar::Regproc | Scalar::Regprocedure);
+    let names_object = !ty.is_array
+        && matches!(
+            ty.scalar,
+            Scalar::Regproc
+                | Scalar::Regprocedure
+                | Scalar::Regoperator
+                | Scalar::Regnamespace
+                | Scalar::Regcollation
+        );
     let tree = match ty == Scalar::Regclass.into() && matches!(expr.kind, Kind::Literal(_)) {
         true => with_oids(&expr.clone().cast(stored_expression::regclass()), context)?,
-        false if names_routine && expr.as_string().is_some() => {
+        false if names_object && expr.as_string().is_some() => {
             with_oids(&expr.clone().cast(name_of(ty)?), context)?
         }
         false => with_oids(expr, context)?,

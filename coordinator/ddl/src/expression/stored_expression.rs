@@ -1,27 +1,35 @@
 //! What is done to an expression before it is stored, and how stored ones are compared.
 
 use binder::Binder;
+use binder::expr::collation::named_collation;
 use binder::schema::NoCatalog;
 use catalog::objects::Column;
+use catalog::objects::routines::RoutineKind;
 use common::definitions::Stored;
 use common::error::Report;
+use common::ids::{FIRST_USER_OID, Oid};
 use common::sqlstate::SqlState;
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve::function_exists;
 use printer::Printer;
+use schema::built_in::functions::is_built_in_operator;
 use schema::built_in::lookup;
+use schema::built_in::pg_type::type_oid;
+use schema::names::split;
 use schema::sync_index::stored_columns;
 use syntax::ast::visit::{self, changing::Node};
-use syntax::ast::{Argument, Expr, Kind, Literal, ObjectName, TypeName};
+use syntax::ast::{Argument, Expr, Kind, Literal, ObjectName, OperatorName, TypeName};
+use syntax::parse::{parse_routine_name, parse_type};
+use syntax::statement::operator_and_cast::OperatorSignature;
 use syntax::statement::routine::RoutineWord;
 
 use crate::lookup::context::DdlContext;
-use crate::lookup::signatures::find_routine;
+use crate::lookup::signatures::{find_operator, find_routine};
 
-/// From this protocol on, nodes read the user-defined type or function in a stored constant.
+/// From this protocol on, nodes read the user-defined object in a stored constant.
 const OBJECT_CONSTANTS_PROTOCOL: u32 = 17;
 
-/// A tree with oids in place of the names of relations, types and functions in its constants.
+/// A tree with oids in place of the names of objects in its constants.
 pub(crate) fn with_oids<T: Clone + Node>(tree: &T, context: &DdlContext) -> Result<T, Report> {
     let mut tree = tree.clone();
     visit::try_change(&mut tree, |part| with_oid(part, context))?;
@@ -64,8 +72,69 @@ pub(super) fn regclass() -> TypeName {
     ObjectName::new(["regclass"]).into()
 }
 
+/// The user-defined object that a text names as a value of a relative of `regclass`.
+fn named_by(text: &str, ty: &str, context: &DdlContext) -> Option<Oid> {
+    let (state, settings) = (&context.state, &context.settings);
+    match ty {
+        "regtype" => {
+            let named =
+                binder::expr::type_name::sql_type(&parse_type(text).ok()?, settings).ok()?;
+            state.user_types().by_either_oid(named.oid()).map(|_| named.oid())
+        }
+        "regproc" | "regprocedure" => {
+            let name = parse_routine_name(text).ok()?;
+            let found = find_routine(context, RoutineWord::Routine, &name).ok()?;
+            let is_hidden = name.name.single().is_some()
+                && function_exists(&found.name, settings.types.extensions());
+            // The printer would list the OUT arguments of a procedure in its signature.
+            let can_be_printed = found.kind != RoutineKind::Procedure
+                || found.inputs().count() == found.arguments.len();
+            let fits = match name.arguments {
+                Some(_) => ty == "regprocedure" && can_be_printed,
+                None => ty == "regproc",
+            };
+            (fits && !is_hidden).then_some(found.oid)
+        }
+        "regoperator" => operator_named(text, context),
+        "regnamespace" => {
+            let [name] = <[String; 1]>::try_from(split(text).ok()?).ok()?;
+            let schema = state.schema_named(&name).filter(|it| it.owner.is_none())?;
+            Some(schema.oid).filter(|oid| *oid >= FIRST_USER_OID)
+        }
+        "regcollation" => {
+            let found = named_collation(&ObjectName::new(split(text).ok()?), settings).ok()?;
+            Some(found.definition().oid).filter(|oid| state.collation(*oid).is_some())
+        }
+        _ => None,
+    }
+}
+
+/// The user-defined operator of a text such as `own.+(integer,NONE)`.
+fn operator_named(text: &str, context: &DdlContext) -> Option<Oid> {
+    let (name, operands) = text.trim().strip_suffix(')')?.split_once('(')?;
+    let (left, right) = operands.split_once(',')?;
+    let left = match left.trim().eq_ignore_ascii_case("none") {
+        true => None,
+        false => Some(parse_type(left).ok()?),
+    };
+    let (schema, symbol) = match name.rsplit_once('.') {
+        Some((schema, symbol)) => (split(schema).ok()?.pop(), symbol),
+        None => (None, name),
+    };
+    let name = OperatorName { schema, ..OperatorName::bare(symbol.trim()) };
+    let wanted = OperatorSignature { name, operands: vec![left, parse_type(right).ok()] };
+    let found = find_operator(context, &wanted).ok()?;
+    let is_hidden = wanted.name.schema.is_none()
+        && is_built_in_operator(
+            &found.name,
+            found.left.as_ref().map(type_oid),
+            type_oid(&found.right),
+        );
+    (!is_hidden).then_some(found.oid)
+}
+
 /// Replaces the name with the oid in `nextval('name')` and its relatives, and in
-/// casts of a name to `regclass`, `regtype`, `regproc` and `regprocedure`.
+/// casts of a name to `regclass` and its relatives.
 fn with_oid(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
     let is_regclass = |ty: &TypeName| ty.built_in_name() == Some("regclass") && !ty.is_array;
     match &mut part.kind {
@@ -82,32 +151,12 @@ fn with_oid(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
                 found.iter().for_each(|oid| *text = oid.to_string());
             }
         }
-        Kind::Cast(value, ty)
-            if ty.built_in_name() == Some("regtype")
-                && !ty.is_array
-                && context.state.all_speak(OBJECT_CONSTANTS_PROTOCOL) =>
-        {
+        Kind::Cast(value, ty) if !ty.is_array => {
             if let Kind::Literal(Literal::String(text)) = &mut value.kind
-                && let Ok(name) = syntax::parse::parse_type(text)
-                && let Ok(named) = binder::expr::type_name::sql_type(&name, &context.settings)
-                && context.state.user_types().by_either_oid(named.oid()).is_some()
+                && let Some(oid) = ty.built_in_name().and_then(|ty| named_by(text, ty, context))
+                && context.state.all_speak(OBJECT_CONSTANTS_PROTOCOL)
             {
-                *text = named.oid().to_string();
-            }
-        }
-        Kind::Cast(value, ty)
-            if matches!(ty.built_in_name(), Some("regproc" | "regprocedure"))
-                && !ty.is_array
-                && context.state.all_speak(OBJECT_CONSTANTS_PROTOCOL) =>
-        {
-            if let Kind::Literal(Literal::String(text)) = &mut value.kind
-                && let Ok(name) = syntax::parse::parse_routine_name(text)
-                && name.arguments.is_some() == (ty.built_in_name() == Some("regprocedure"))
-                && let Ok(found) = find_routine(context, RoutineWord::Function, &name)
-                && (name.name.single().is_none()
-                    || !function_exists(&found.name, context.settings.types.extensions()))
-            {
-                *text = found.oid.to_string();
+                *text = oid.to_string();
             }
         }
         Kind::Call(call) if is_of_sequence(&call.name) => {
@@ -143,7 +192,7 @@ fn is_of_sequence(function: &ObjectName) -> bool {
 
 /// The name that a text has in it.
 fn relation_name(text: &str) -> Result<ObjectName, Report> {
-    schema::names::split(text).map(ObjectName::new)
+    split(text).map(ObjectName::new)
 }
 
 /// A stored expression as SQL that means the same under the settings for definitions.

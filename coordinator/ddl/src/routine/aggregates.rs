@@ -103,6 +103,7 @@ pub(super) fn definition(
         options: Vec::new(),
         result_domain: None,
         knows_refcursor: true,
+        resolved: Vec::new(),
         aggregate: Some(Box::new(aggregate)),
     })
 }

@@ -27,6 +27,7 @@ use syntax::statement::routine::{
 };
 use syntax::statement::setting::SettingChange;
 
+use crate::change::consequences::Consequences;
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::temporary_schema::prepare_temporary_schema;
@@ -41,7 +42,7 @@ use crate::lookup::descriptions::{qualified_name, routine_signature};
 use crate::lookup::signatures::{find_routine, routine_type};
 use crate::permissions::privileges::must_own;
 use crate::permissions::statement_checks;
-use crate::routine::{aggregates, casts, operators, parameters};
+use crate::routine::{aggregates, casts, operators, parameters, standard_body};
 
 /// Runs one of these.
 pub(crate) async fn execute(
@@ -55,8 +56,24 @@ pub(crate) async fn execute(
     }
     statement_checks::of_routine(session, statement)?;
     let is_alone = session.open_block(true);
-    let done = Box::pin(execute_open(session, prepared, statement, tag)).await;
+    let consequences = Consequences::begin(session);
+    let done = match Box::pin(execute_open(session, prepared, statement, tag)).await {
+        Ok(done) => {
+            Box::pin(consequences.carry_out(session, cascades(statement))).await.map(|()| done)
+        }
+        failed => failed,
+    };
     end_alone(session, is_alone, done).await
+}
+
+fn cascades(statement: &RoutineStatement) -> bool {
+    match statement {
+        RoutineStatement::Drop { cascade, .. } => *cascade,
+        RoutineStatement::Operator(it) => {
+            matches!(**it, OperatorStatement::Drop { cascade: true, .. })
+        }
+        _ => false,
+    }
 }
 
 async fn execute_open(
@@ -95,17 +112,8 @@ async fn execute_open(
                     ));
                 }
                 let routine = aggregates::definition(&context, create)?;
-                vec![
-                    put(
-                        session,
-                        prepared,
-                        &context,
-                        (&create.name, is_temporary),
-                        routine,
-                        create.or_replace,
-                    )
-                    .await?,
-                ]
+                let name = (&create.name, is_temporary);
+                vec![put(session, prepared, &context, name, routine, create.or_replace).await?]
             }
             RoutineStatement::Drop { kind, if_exists, routines, cascade } => {
                 dropped(session, &context, (*kind, routines), *if_exists, *cascade)?
@@ -126,6 +134,12 @@ async fn execute_open(
         if changes.is_empty()
             || propose(session, context.state.version(), &changes).await?.is_some()
         {
+            if let (RoutineStatement::Create(create), [Change::PutRoutine(new)]) =
+                (statement, changes.as_slice())
+                && create.has_standard_body
+            {
+                standard_body::record(session, new).await?;
+            }
             return Ok(StatementResult::Command(tag));
         }
     }
@@ -199,7 +213,7 @@ fn dropped(
 }
 
 /// What is made of a function, or calls it, goes with it.
-fn without_callers(
+pub(crate) fn without_callers(
     session: &mut SessionState,
     context: &DdlContext,
     routine: &Routine,
@@ -373,10 +387,11 @@ fn definition(context: &DdlContext, create: &CreateRoutine) -> Result<Routine, R
         result_domain,
         aggregate: None,
         knows_refcursor: true,
+        resolved: Vec::new(),
     };
     apply(&mut routine, &create.options);
     if create.has_standard_body {
-        routine.body = super::standard_body::qualified(&routine.body, context);
+        routine.body = standard_body::qualified(&routine.body, context);
     }
     if !create.options.iter().any(|option| matches!(option, RoutineOption::Body(_))) {
         return wrong("no function body specified");

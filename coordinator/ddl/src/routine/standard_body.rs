@@ -1,16 +1,72 @@
 //! A body that is written with RETURN or BEGIN ATOMIC means the objects that its names find when
 //! the routine is created. It is stored as text, so these names get their schemas, and a caller's
-//! search path cannot change what it reads, writes or calls.
+//! search path cannot change what it reads, writes or calls. Its statements are also stored as
+//! trees, from which `dependency::body_dependents` knows what it uses.
 
 use std::ops::ControlFlow;
 
+use binder::Binder;
+use catalog::objects::routines::Routine;
+use catalog::state::changes::Change;
+use common::definitions::Stored;
+use common::error::Report;
+use common::ids::Oid;
+use executor::session::SessionState;
+use functions::context::ParameterTypes;
 use functions::resolve::function_exists;
+use functions::routines::RoutineType;
+use schema::schema_view::SchemaView;
 use syntax::ast::visit::changing::{Node as _, Visitor, walk_expr, walk_query, walk_source};
 use syntax::ast::{Expr, Ident, Kind, ObjectName, Query, Source, SourceKind, TypeName};
 use syntax::parse::parse_statements;
 use syntax::statement::Statement;
+use tree::stored::encode_query;
 
+use crate::change::proposal::propose_now;
+use crate::expression::stored_expression::with_oids;
 use crate::lookup::context::DdlContext;
+
+/// From this protocol on, nodes keep the trees of a body.
+const RESOLVED_BODIES_PROTOCOL: u32 = 17;
+
+/// Gives a routine that the transaction has just stored the trees of its body.
+pub(super) async fn record(session: &SessionState, routine: &Routine) -> Result<(), Report> {
+    if !session.state().all_speak(RESOLVED_BODIES_PROTOCOL) {
+        return Ok(());
+    }
+    let found = trees(routine.oid, &routine.body, &session.view(), &DdlContext::of(session));
+    let Some(resolved) = found.filter(|all| !all.is_empty()) else { return Ok(()) };
+    let change = Change::PutRoutine(Box::new(Routine { resolved, ..routine.clone() }));
+    propose_now(session, &[change]).await
+}
+
+/// The statements of a body of this routine; `None` if one of them cannot be bound.
+pub(crate) fn trees(
+    routine: Oid,
+    body: &str,
+    view: &SchemaView,
+    context: &DdlContext,
+) -> Option<Vec<Stored>> {
+    let signature = context.settings.routines.by_oid(routine)?;
+    let types = signature.parameters.iter().map(|parameter| match parameter.ty {
+        RoutineType::Value(ty) => Some(ty),
+        RoutineType::Polymorphic(_) => None,
+    });
+    let types = types.collect::<Option<Vec<_>>>()?;
+    let mut all = Vec::new();
+    for statement in parse_statements(body).ok()? {
+        let query = match &*statement.tree {
+            Statement::Query(query) => with_oids::<Query>(query, context).ok()?,
+            Statement::Empty => continue,
+            _ => return None,
+        };
+        let parameters = ParameterTypes::default();
+        let binder = Binder::new(view, &context.settings, &parameters);
+        let bound = binder.in_function(signature, &types).statement(&query).ok()?;
+        all.push(encode_query(bound).ok()?);
+    }
+    Some(all)
+}
 
 /// The body with the schemas of user-defined relations, functions and types. A statement that names
 /// none stays as it was written.

@@ -290,6 +290,14 @@ fn on_commit(create: &CreateTable, temporary: bool) -> Result<Option<OnCommit>, 
     })
 }
 
+fn no_collation(column: &str, ty: SqlType) -> Report {
+    let ty = ty.plain_name();
+    let message =
+        format!("no collation was derived for column \"{column}\" with collatable type {ty}");
+    Report::new(SqlState::INDETERMINATE_COLLATION, message)
+        .with_hint("Use the COLLATE clause to set the collation explicitly.")
+}
+
 /// The table as the statement says it; `whole` is that of PARTITION OF, which has the columns.
 fn draft(
     session: &SessionState,
@@ -336,6 +344,12 @@ fn draft(
                 ));
             }
             draft::refuse_pseudo_type(&shown, column.ty)?;
+            // The dump of an earlier release may have such a materialized view.
+            if column.has_two_collations
+                && !matches!(*prepared.statement.tree, Statement::CreateView(_))
+            {
+                return Err(no_collation(&shown, column.ty));
+            }
             draft.columns.push(Column {
                 domain: column.ty.alias_oid(),
                 collation: column.collation,

@@ -239,6 +239,7 @@ fn constructor(
         options: Vec::new(),
         result_domain: None,
         knows_refcursor: true,
+        resolved: Vec::new(),
         aggregate: None,
     }
 }

@@ -202,6 +202,9 @@ impl Binder<'_> {
             ("coalesce" | "greatest" | "least", 1.., false) => {
                 self.unify(arguments, &name.to_ascii_uppercase())?
             }
+            ("nullif", 2, false) if self.has_user_equality(arguments) => {
+                return self.user_null_if(std::mem::take(arguments));
+            }
             ("nullif", 2, false) => {
                 self.built_in_operator("=", arguments)?;
                 self.probe(arguments, |cx, it| resolve::call(cx, name, it, false))?.ty

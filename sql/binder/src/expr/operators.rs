@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use common::datum::Datum;
+use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::error::FunctionError;
@@ -10,7 +12,7 @@ use functions::resolve::routines::choose_operator;
 use functions::routines::Callee;
 use syntax::ast::{self, OperatorName, Pattern};
 use tree::keywords::Test;
-use tree::{Call, Expr, Function, Kind, Operator, UserFunction};
+use tree::{Call, Case, Expr, Function, Kind, Node, Operator, UserFunction};
 
 use crate::context::Binder;
 use crate::error::{BindError, Result};
@@ -148,6 +150,13 @@ impl Binder<'_> {
         match &mut *operands {
             [Expr { kind: Kind::Row(left), .. }, Expr { kind: Kind::Row(right), .. }] => {
                 check_widths(left, right)?;
+                let mut pairs = left.iter().zip(right.iter());
+                if pairs.any(|(left, right)| self.is_user_equality(&[left.ty, right.ty])) {
+                    let pairs = left.drain(..).zip(right.drain(..));
+                    let parts = pairs.map(|(left, right)| self.distinct_pair(vec![left, right]));
+                    let parts = parts.collect::<Result<_>>()?;
+                    return Ok(Expr::connected(true, parts).negated_if(negated));
+                }
                 for (left, right) in left.iter_mut().zip(right) {
                     let mut pair = [left.take(), right.take()];
                     self.built_in_operator("=", &mut pair)?;
@@ -158,9 +167,84 @@ impl Binder<'_> {
             both if left.is_null() || right.is_null() => {
                 both.iter().try_for_each(|it| self.leave_open(it))?
             }
+            both if self.has_user_equality(both) => {
+                return Ok(self.distinct_pair(both.to_vec())?.negated_if(negated));
+            }
             both => _ = self.built_in_operator("=", both)?,
         }
         Ok(Expr::boolean(Kind::IsDistinct { operands, negated }))
+    }
+
+    /// Whether `=` between two values is a user's. The server's own statements mean a built-in one.
+    pub(super) fn has_user_equality(&self, operands: &[Expr]) -> bool {
+        self.is_user_equality(&types_of(operands))
+    }
+
+    fn is_user_equality(&self, types: &[SqlType]) -> bool {
+        !self.is_own && matches!(self.user_operator(&OperatorName::bare("="), types), Ok(Some(_)))
+    }
+
+    /// IS DISTINCT FROM between two values, by whichever `=` they have.
+    fn distinct_pair(&self, mut operands: Vec<Expr>) -> Result<Expr> {
+        if !self.has_user_equality(&operands) {
+            self.built_in_operator("=", &mut operands)?;
+            return Ok(Expr::boolean(Kind::IsDistinct { operands, negated: false }));
+        }
+        let equal = self.user_equality(&mut operands, "IS DISTINCT FROM")?;
+        // Unlike IS NULL, this does not look at the fields of a row.
+        let is_null = |at: usize| -> Result<Expr> {
+            let null = Expr::constant(Datum::Null, Scalar::Unknown);
+            let operands = vec![self.copy_for(&operands[at], "IS DISTINCT FROM")?, null];
+            Ok(Expr::boolean(Kind::IsDistinct { operands, negated: true }))
+        };
+        let yes = Expr::constant(Datum::Bool(true), Scalar::Bool);
+        Ok(Expr::boolean(Kind::Case(Box::new(Case {
+            operand: None,
+            conditions: vec![is_null(0)?, is_null(1)?],
+            results: vec![is_null(1)?.negated_if(true), yes],
+            otherwise: Some(equal.negated_if(true)),
+        }))))
+    }
+
+    /// NULLIF by a user-defined `=`.
+    pub(super) fn user_null_if(&self, mut operands: Vec<Expr>) -> Result<Expr> {
+        let value = Box::new(self.user_equality(&mut operands, "NULLIF")?);
+        let first = self.copy_for(&operands[0], "NULLIF")?;
+        let is_domain = !first.ty.is_array || first.ty.is_domain_over_arrays();
+        let ty = if is_domain { first.ty.without_alias() } else { first.ty }.without_typmod();
+        let conditions = vec![Expr::boolean(Kind::Is { value, test: Test::True, negated: true })];
+        let case = Case { operand: None, conditions, results: vec![first], otherwise: None };
+        Ok(Expr::new(Kind::Case(Box::new(case)), ty))
+    }
+
+    /// The comparison in such a `construct`. It casts the operands.
+    fn user_equality(&self, operands: &mut [Expr], construct: &str) -> Result<Expr> {
+        let (operator, ty) = self.resolve_operator(&OperatorName::bare("="), operands)?;
+        if ty != Scalar::Bool.into() {
+            let message = format!("{construct} requires = operator to yield boolean");
+            return Err(BindError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        Ok(Expr::boolean(Kind::Operator(operator, operands.to_vec())))
+    }
+
+    /// One of its operands once more; 0A000 if that might give another value.
+    fn copy_for(&self, operand: &Expr, construct: &str) -> Result<Expr> {
+        let is_volatile = |call: &Call| match &call.function {
+            Function::User(function) => {
+                self.settings.routines.by_oid(function.oid).is_some_and(|it| it.is_volatile)
+            }
+            Function::BuiltIn(name) => {
+                let arguments = call.arguments.iter().map(stand_in).collect();
+                resolve::call(&self.cx(), name, arguments, call.is_variadic)
+                    .is_ok_and(|it| resolve::is_volatile(&it.expr))
+            }
+            _ => false,
+        };
+        if Node::Expr(operand).expressions().filter_map(Expr::as_call).any(is_volatile) {
+            let what = format!("{construct} with a user-defined = and a volatile operand");
+            return Err(Report::unsupported(what).into());
+        }
+        self.repeated(operand)
     }
 
     pub(super) fn between(

@@ -35,6 +35,8 @@ impl Relation {
                 ty: c.value.ty,
                 origin: c.origin,
                 collation: c.value.collation.collation(),
+                has_two_collations: functions::collation::is_collatable(c.value.ty)
+                    && matches!(c.value.collation, functions::collation::Derivation::Conflict(..)),
             })
             .collect()
     }

@@ -181,6 +181,7 @@ impl Compiler<'_> {
                 ty: value.ty,
                 origin: output.origin,
                 collation: value.collation.collation(),
+                has_two_collations: false,
             });
             expressions.push(value);
         }

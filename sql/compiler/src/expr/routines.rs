@@ -146,6 +146,7 @@ impl Compiler<'_> {
                 ty: attribute.ty,
                 origin: None,
                 collation: None,
+                has_two_collations: false,
             })
             .collect();
         Ok(BoundStatement::Call(Box::new(BoundCall { call: call.expr, columns })))

@@ -141,7 +141,10 @@ impl Decoder<'_> {
                 | Scalar::Regdictionary
                 | Scalar::Regtype
                 | Scalar::Regproc
-                | Scalar::Regprocedure,
+                | Scalar::Regprocedure
+                | Scalar::Regoperator
+                | Scalar::Regnamespace
+                | Scalar::Regcollation,
             ) => Datum::Oid(self.object(Oid(*oid)).0),
             (Datum::Array(fields), Scalar::Row(row)) => {
                 let fields = row.definition().attributes.iter().enumerate().map(|(at, it)| {

@@ -101,7 +101,10 @@ impl Encoder<'_> {
                 | Scalar::Regdictionary
                 | Scalar::Regtype
                 | Scalar::Regproc
-                | Scalar::Regprocedure,
+                | Scalar::Regprocedure
+                | Scalar::Regoperator
+                | Scalar::Regnamespace
+                | Scalar::Regcollation,
             ) => {
                 self.note_named(Oid(*oid));
                 Datum::Oid(self.object(Oid(*oid)).0)

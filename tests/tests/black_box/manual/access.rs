@@ -125,9 +125,14 @@ fn the_rows_of_a_copied_template_name_the_objects_of_the_copy() {
                  CREATE TABLE named (r regclass PRIMARY KEY, ty regtype UNIQUE, more regclass[]); \
                  INSERT INTO named VALUES ('t', 't', ARRAY['named'::regclass, 'pg_class'])";
     client.execute(setup).unwrap();
+    let nested = "CREATE TYPE part AS (b bytea, r regclass); CREATE TYPE whole AS (parts part[]); \
+                  CREATE TABLE nested AS SELECT ROW(ARRAY[('x', 't')::part])::whole AS w";
+    client.execute(nested).unwrap();
     client.execute("CREATE DATABASE copied TEMPLATE postgres").unwrap();
 
     let address = Address { database: "copied".to_owned(), ..server.address().clone() };
+    let query = "SELECT ((w).parts[1]).r::text FROM nested";
+    assert_eq!(Client::connect(&address).unwrap().value(query).unwrap().as_deref(), Some("t"));
     let query = "SELECT ty::text || more[1]::text || more[2]::text FROM named \
                  WHERE r = 't'::regclass";
     let found = Client::connect(&address).unwrap().value(query).unwrap();
