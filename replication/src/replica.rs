@@ -195,7 +195,8 @@ impl Replica {
                 self.machine.store.journal().fail(error);
             }
         };
-        let work = futures::future::join3(self.keep_a_leader(), tended, self.scrub());
+        let work =
+            futures::future::join4(self.keep_a_leader(), tended, self.scrub(), self.watch_room());
         self.stop.run_until_cancelled(Box::pin(work)).await;
     }
 
@@ -216,7 +217,10 @@ impl Replica {
 
     /// Why it cannot write to its disk, if so.
     pub fn problem(&self) -> Option<String> {
-        self.machine.problem.lock().clone().or_else(|| self.machine.store.journal().problem())
+        let of_entries = self.machine.problem.lock().clone();
+        of_entries
+            .or_else(|| self.machine.store.journal().problem())
+            .or_else(|| self.lack_of_room())
     }
 
     /// Gives its engine another memory budget.

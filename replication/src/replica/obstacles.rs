@@ -15,12 +15,14 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use common::ids::ReplicaId;
+use bytes::Bytes;
+use common::ids::{RelationId, ReplicaId, ShardId, Timestamp};
 use rpc::beat::beat;
 use rpc::host_api::Obstacle;
+use storage::{Change, Engine, Record, StorageError};
 use tokio::time::Instant;
 
-use super::Replica;
+use super::{Replica, TRIM};
 use crate::network::transfer_time;
 use crate::raft::LogId;
 use crate::timing::{BLOCKED, HEARTBEAT, PROMISE_MAX, PROMISE_MIN, SYNC_MAX};
@@ -36,6 +38,8 @@ const ELECTION_WAIT: Duration = Duration::from_secs(2);
 /// the longest.
 const REST_MIN: Duration = Duration::from_secs(5);
 const REST_MAX: Duration = Duration::from_secs(320);
+/// An engine that would refuse rows of this size has no room.
+const PROBE_BYTES: usize = 1 << 20;
 
 /// What a replica remembers between two looks for obstacles.
 #[derive(Debug, Default)]
@@ -46,6 +50,8 @@ pub(super) struct Vigil {
     leads_since: Option<Instant>,
     /// The end of its last rest, and its length.
     rest: Option<(Instant, Duration)>,
+    /// Why its engine has refused the last probe for room.
+    lack_of_room: Option<String>,
 }
 
 impl Vigil {
@@ -69,7 +75,35 @@ impl Vigil {
     }
 }
 
+/// Why an engine would refuse new rows. It writes nothing, but may wait for a checkpoint.
+fn probe_room(engine: &Engine) -> Option<String> {
+    let value = Some(vec![0_u8; PROBE_BYTES].into());
+    let row = Change { relation: RelationId(0), key: Bytes::new(), value, before: None };
+    let frame = vec![(ShardId(0), Record::Write { at: Timestamp::MIN, changes: vec![row] })];
+    let error = engine.wait_for_room(&[frame]).err()?;
+    let has_other_cause = matches!(error, StorageError::ShutDown) || engine.damage().is_some();
+    (!has_other_cause).then(|| error.to_string())
+}
+
 impl Replica {
+    /// Keeps [`Self::lack_of_room`] up to date.
+    pub(super) async fn watch_room(&self) {
+        loop {
+            beat(TRIM).await;
+            let mut lack = None;
+            if let Some(engine) = self.engine().filter(|engine| !engine.has_room(&[])) {
+                lack = common::tasks::blocking(move || probe_room(&engine)).await.ok().flatten();
+            }
+            self.vigil.lock().lack_of_room = lack;
+        }
+    }
+
+    /// Why it would refuse rows as the leader. It refuses them before it proposes them, and keeps a
+    /// margin, so on a disk that fills slowly none of its writes ever fails.
+    pub(super) fn lack_of_room(&self) -> Option<String> {
+        self.vigil.lock().lack_of_room.clone()
+    }
+
     /// Why it cannot commit, or could not as the leader. The times of its files and of its log are
     /// measured between the calls of this function, which its own tasks repeat.
     pub fn obstacle(&self) -> Option<Obstacle> {

@@ -13,6 +13,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tests::client::{Client, ClientError};
+use tests::nodes::{Nodes, Role};
 use tests::partita::Partita;
 use tests::{number_from_environment, wait};
 
@@ -270,4 +271,28 @@ fn on_a_full_disk_reads_go_on_and_a_drop_makes_room() {
     client.execute("DROP TABLE junk").unwrap();
     assert!(wait::until(LIMIT, || insert_wide(&mut client, "kept", 501, 500).ok()).is_some());
     assert_eq!(client.value("SELECT count(*) FROM kept").unwrap().as_deref(), Some("1000"));
+}
+
+#[test]
+fn a_leader_whose_disk_fills_slowly_hands_over() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(_disk) = SmallDisk::mount(&directory.path().join("c"), 48) else {
+        return tests::skip("a full disk under a leader: mounting a tmpfs needs root");
+    };
+    let mut nodes = Nodes::new(directory.path());
+    for name in ["a", "b", "c"] {
+        let node = nodes.declare(Role::Node, name, &[]);
+        nodes.start(node);
+    }
+    nodes.await_health();
+    assert!(wait::until(LIMIT, || (nodes.leader(3) == 2).then_some(())).is_some());
+    let mut client = nodes.client(0);
+    client.execute("CREATE TABLE junk (id int, v text) WITH (partitions = 12)").unwrap();
+    for batch in 0..200 {
+        let inserted = wait::until(LIMIT, || insert_wide(&mut client, "junk", batch * 20, 20).ok());
+        assert!(inserted.is_some(), "batch {batch}");
+    }
+    let sql = "SELECT count(*) > 0 FROM partita.health WHERE kind = 'disk' AND worker = 3";
+    let reported = wait::until(LIMIT, || client.value(sql).ok()?.filter(|answer| answer == "t"));
+    assert!(reported.is_some());
 }
