@@ -7,26 +7,33 @@
 //! checked again when they run ([`check_routine`]): casts, domains and defaults call some without
 //! naming them.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 
+use ::functions::context::SessionSettings;
 use ::functions::effects::has_part;
 use binder::schema::{RowPolicy, RowSecurity};
 use catalog::objects::policies::Policy;
 use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
 use catalog::objects::roles::{BOOTSTRAP, FIRST_USER_OID, MAINTAIN, READ_ALL_DATA, WRITE_ALL_DATA};
-use catalog::objects::{Table, ViewQuery};
+use catalog::objects::{Generated, Table, ViewQuery};
 use catalog::state::CatalogState;
+use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
 use compiler::accesses::{Access, AccessKind, Accesses};
 use compiler::bound::{Bound, BoundStatement, ConflictAction};
 use datafusion::logical_expr::Expr;
 use logical::LogicalQuery;
 
 use crate::built_in::{functions, lookup};
+use crate::routine_signatures;
 use crate::schema_view::query_info;
 use crate::storage_parameters::{Parameter, SPLIT_AT};
+use crate::sync_index::stored_columns;
+use crate::target_table::position;
 
 /// Relations of the system that only superusers read.
 const PRIVATE: [&str; 8] = [
@@ -226,39 +233,63 @@ pub fn refusal(state: &CatalogState, role: Oid, accesses: &Accesses) -> Option<R
     accesses.routines.iter().find_map(|routine| check_routine(state, role, *routine).err())
 }
 
-/// 42501 for a built-in function that a statement calls and a role may not execute. Such a
+/// The built-in functions that a role may not execute, with the types that they take. Such a
 /// restriction is rare.
-pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Option<Report> {
-    let own = state
-        .all_privileges()
-        .map(|privileges| privileges.object)
-        .take_while(|object| *object < FIRST_USER_OID);
-    let is_refused = |object: &Oid| {
-        allowed(state, role, ObjectClass::Routine, *object, Privileges::EXECUTE).is_empty()
-    };
-    let refused: Vec<(&str, String)> =
-        own.filter(is_refused).filter_map(functions::called_signature).collect();
-    if refused.is_empty() {
-        return None;
+struct Revoked(Vec<(&'static str, String)>);
+
+impl Revoked {
+    fn of(state: &CatalogState, role: Oid) -> Option<Self> {
+        let own = state
+            .all_privileges()
+            .map(|privileges| privileges.object)
+            .take_while(|object| *object < FIRST_USER_OID);
+        let is_refused = |object: &Oid| {
+            allowed(state, role, ObjectClass::Routine, *object, Privileges::EXECUTE).is_empty()
+        };
+        let all: Vec<_> = own.filter(is_refused).filter_map(functions::called_signature).collect();
+        (!all.is_empty()).then_some(Self(all))
     }
-    let mut found = None;
-    let mut look = |name: &str| {
+
+    fn refusal(&self, name: &str) -> Option<Report> {
         // Plans name functions with the types that they take; where that is any, the name must do.
         let (name, rest) = name.split_once('(').unwrap_or((name, "any"));
         let types = rest.split(')').next().unwrap_or_default();
-        let called = refused
+        self.0
             .iter()
-            .find(|(refused, taken)| *refused == name && (taken == types || rest.contains("any")));
-        found = found.take().or_else(|| called.map(|(refused, _)| denied("function", refused)));
-    };
-    for expr in beside_plans(&bound.statement) {
-        has_part(expr, |part| {
-            if let Expr::ScalarFunction(call) = part {
-                look(call.func.name());
-            }
-            false
-        });
+            .find(|(refused, taken)| *refused == name && (taken == types || rest.contains("any")))
+            .map(|(refused, _)| denied("function", refused))
     }
+
+    fn refusal_in<'a>(&self, exprs: impl IntoIterator<Item = &'a Expr>) -> Option<Report> {
+        let mut found = None;
+        for expr in exprs {
+            has_part(expr, |part| {
+                if let Expr::ScalarFunction(call) = part {
+                    found = found.take().or_else(|| self.refusal(call.func.name()));
+                }
+                false
+            });
+        }
+        found
+    }
+}
+
+/// 42501 for a built-in function that the expressions call and a role may not execute.
+pub fn refused_call<'a>(
+    state: &CatalogState,
+    role: Oid,
+    exprs: impl IntoIterator<Item = &'a Expr>,
+) -> Option<Report> {
+    Revoked::of(state, role)?.refusal_in(exprs)
+}
+
+/// The same for a statement, and for what the tables that it writes compute of their rows.
+pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Option<Report> {
+    let revoked = Revoked::of(state, role)?;
+    let accesses = bound.accesses.relations.iter();
+    let stored: Vec<Expr> = accesses.flat_map(|it| computed_by(state, it)).collect();
+    let mut found = revoked.refusal_in(beside_plans(&bound.statement).into_iter().chain(&stored));
+    let mut look = |name: &str| found = found.take().or_else(|| revoked.refusal(name));
     let mut in_plan = |plan: &mut LogicalQuery| {
         plan.query().has_part(|part| {
             match part {
@@ -277,6 +308,39 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
     };
     let Ok(()) = bound.statement.clone().for_each_plan(&mut in_plan);
     found
+}
+
+/// The checks, generated columns and index expressions that a write computes. An UPDATE computes
+/// the last two only if it assigns a column that they read.
+fn computed_by(state: &CatalogState, access: &Access) -> Vec<Expr> {
+    let is_insert = access.kind == AccessKind::Insert;
+    // A query that locks rows assigns no column.
+    let writes = is_insert || (access.kind == AccessKind::Update && !access.columns.is_empty());
+    let Some(table) = state.table(access.relation).filter(|_| writes) else { return Vec::new() };
+    let columns = stored_columns(&table.columns);
+    let reader = LazyCell::new(|| {
+        let types = Arc::clone(state.user_types());
+        let routines = Arc::new(routine_signatures::all(state));
+        let settings = SessionSettings { types, routines, ..SessionSettings::default() };
+        compiler::for_shared_definition(&settings)
+    });
+    // The write itself reports a definition that cannot be bound.
+    let bind = |stored: &Stored, ty: SqlType| {
+        compiler::bind_stored(stored, &columns, ty, &reader).ok().map(|bound| bound.expr)
+    };
+    let generated = table.visible_columns().filter(|it| it.generated == Some(Generated::Stored));
+    let mut all: Vec<Expr> = generated.filter_map(|it| bind(it.default.as_ref()?, it.ty)).collect();
+    for index in state.indexes_of(&table) {
+        all.extend(index.computations().filter_map(|it| bind(&it.definition, it.ty)));
+    }
+    let is_assigned = |part: &Expr| {
+        let Expr::Column(column) = part else { return false };
+        access.columns.iter().any(|attnum| column.name == position(*attnum).to_string())
+    };
+    all.retain(|expr| is_insert || has_part(expr, is_assigned));
+    let checks = table.checks.iter().filter(|check| !check.not_enforced);
+    all.extend(checks.filter_map(|check| bind(&check.expression, Scalar::Bool.into())));
+    all
 }
 
 /// The expressions of a statement that may be in none of its plans.

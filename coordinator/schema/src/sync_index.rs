@@ -159,7 +159,8 @@ pub fn indexed_values(
     settings: &SessionSettings,
 ) -> Result<IndexedValues, Report> {
     IndexedValues::bound_by(table, index, |computation| {
-        let bound = bind_computation(table, computation, settings)?;
+        let reader = compiler::for_shared_definition(settings);
+        let bound = bind_computation(table, computation, &reader)?;
         RowExpression::compile(
             &bound.expr,
             &[("t", &table.row_types())],

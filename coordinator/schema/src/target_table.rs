@@ -6,7 +6,6 @@
 //! column that the table ever had, plus the hidden row id of a table without a primary key.
 
 use std::borrow::Cow;
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -23,7 +22,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::{Expr, Volatility};
-use functions::context::SessionSettings;
+use functions::context::{CatalogExtension, SessionSettings};
 use functions::domains::{Conditions, Guard, in_domain};
 use functions::effects::has_part;
 use functions::routines::{as_call, has_call};
@@ -154,7 +153,7 @@ impl TargetTable {
         let visible: Arc<[usize]> = table.visible_columns().map(|c| position(c.attnum)).collect();
         let names: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         let types: Vec<SqlType> = names.iter().map(|(_, ty, _)| *ty).collect();
-        let reader = LazyCell::new(|| definition_settings(state, table, settings));
+        let reader = compiler::for_shared_definition(settings);
         let mut calls_routines = false;
         let mut compile = |stored: &Stored, ty: SqlType| {
             let bound =
@@ -170,10 +169,9 @@ impl TargetTable {
         }
         // Programs name their constraints so that one guards another.
         checks.sort_by(|a, b| a.name.cmp(&b.name));
-        let mut domains = Vec::new();
-        for (at, column) in table.visible_columns().enumerate() {
-            domains.extend(guard(column.ty, column.domain, settings)?.map(|guard| (at, guard)));
-        }
+        let conditions = column_conditions(table, &reader)?;
+        let domains: Vec<_> =
+            conditions.iter().map(|(at, of)| (*at, Guard::new(Arc::clone(of), settings))).collect();
         let mut generated = Vec::new();
         for (at, column) in table
             .visible_columns()
@@ -201,7 +199,7 @@ impl TargetTable {
             row_types: table.row_types().into(),
             missing: table.missing_values().into(),
             key_positions: table.partitioning.key_columns.iter().map(|a| position(*a)).collect(),
-            session_checks: SessionChecks::of(table, &checks, settings)?,
+            session_checks: SessionChecks::of(table, &checks, conditions),
             checks,
             membership: Membership::new(state, table),
             is_watched: watchers(state, table).next().is_some(),
@@ -411,14 +409,29 @@ impl TargetTable {
         !self.session_checks.is_empty()
     }
 
-    /// What domains demand, NOT NULL and CHECK, over a visible row.
+    /// Whether a CHECK constraint calls `current_setting`, so that the options need the catalog.
+    pub fn looks_up_settings(&self) -> bool {
+        self.session_checks.looks_up_settings
+    }
+
+    /// Whether a visible column's value has passed its domain in another session, and must not be
+    /// judged by this one. A trigger may have replaced the value.
+    fn is_copied(&self, at: usize, copied: &[String]) -> bool {
+        self.session_checks.domain(at).is_some()
+            && copied.contains(&self.table.columns[self.visible[at]].name)
+            && !self.table.triggers.iter().any(|trigger| trigger.is_row && trigger.is_before)
+    }
+
+    /// What domains demand, NOT NULL and CHECK, over a visible row. `copied` is
+    /// [`compiler::bound::BoundInsert::copied`].
     pub fn check(
         &self,
         visible: &[Datum],
+        copied: &[String],
         format: &FormatSettings,
         options: StatementOptions<'_>,
     ) -> Result<(), Report> {
-        for (at, guard) in &self.domains {
+        for (at, guard) in self.domains.iter().filter(|(at, _)| !self.is_copied(*at, copied)) {
             self.session_checks.check_domain((*at, guard), &visible[*at], options)?;
         }
         self.check_constraints(visible, format, options)
@@ -558,19 +571,17 @@ fn checked_positions(state: &CatalogState, table: &Table) -> BTreeSet<usize> {
     attnums.map(position).collect()
 }
 
-/// What a table's expressions are bound with. Jobs share the result with clients, and must change
-/// their role for another role's function in a superuser's table, so that is not inlined.
-fn definition_settings(
-    state: &CatalogState,
+/// What domains want of the visible columns, by their positions.
+fn column_conditions(
     table: &Table,
     settings: &SessionSettings,
-) -> SessionSettings {
-    let is_of_superuser = |object: Oid| state.is_superuser(state.owner(object));
-    let mut named = table.checks.iter().flat_map(|check| check.expression.named());
-    let mut reader = settings.for_definition();
-    reader.runs_as_owner |= is_of_superuser(table.oid)
-        && named.any(|object| state.routine(object).is_some() && !is_of_superuser(object));
-    reader
+) -> Result<Vec<(usize, Arc<Conditions>)>, Report> {
+    let mut all = Vec::new();
+    for (at, column) in table.visible_columns().enumerate() {
+        let conditions = compiler::domain_conditions(column.ty, column.domain, settings);
+        all.extend(conditions.map_err(|error| error.report())?.map(|it| (at, Arc::new(it))));
+    }
+    Ok(all)
 }
 
 /// The options of a statement; `None` will do for a table without such constraints.
@@ -583,6 +594,7 @@ pub type StatementOptions<'a> = Option<&'a Arc<ConfigOptions>>;
 struct SessionChecks {
     /// The names of the CHECK constraints.
     checks: Vec<String>,
+    looks_up_settings: bool,
     /// What domains want of visible columns.
     domains: Vec<(usize, Arc<Conditions>)>,
     /// Of the visible columns.
@@ -593,24 +605,20 @@ impl SessionChecks {
     fn of(
         table: &Table,
         checks: &[CompiledCheck],
-        settings: &SessionSettings,
-    ) -> Result<Self, Report> {
-        let mut domains = Vec::new();
-        for (at, column) in table.visible_columns().enumerate() {
-            let conditions = compiler::domain_conditions(column.ty, column.domain, settings);
-            let Some(conditions) = conditions.map_err(|error| error.report())? else { continue };
-            let conditions = Arc::new(conditions);
-            let null = functions::resolve::literal(&Datum::Null, column.ty);
-            if reads_session(&in_domain(null, Arc::clone(&conditions)).expr) {
-                domains.push((at, conditions));
-            }
-        }
+        mut domains: Vec<(usize, Arc<Conditions>)>,
+    ) -> Self {
+        let types: Vec<SqlType> = table.visible_columns().map(|column| column.ty).collect();
+        domains.retain(|(at, conditions)| {
+            let null = functions::resolve::literal(&Datum::Null, types[*at]);
+            reads_session(&in_domain(null, Arc::clone(conditions)).expr)
+        });
+        let is_lookup = |part: &Expr| {
+            functions::described_call(part).is_some_and(|call| call.name == "current_setting")
+        };
+        let looks_up_settings = checks.iter().any(|check| has_part(&check.bound, is_lookup));
         let checks = checks.iter().filter(|check| reads_session(&check.bound));
-        Ok(Self {
-            checks: checks.map(|check| check.name.clone()).collect(),
-            domains,
-            types: table.visible_columns().map(|column| column.ty).collect(),
-        })
+        let checks = checks.map(|check| check.name.clone()).collect();
+        Self { checks, looks_up_settings, domains, types }
     }
 
     fn is_empty(&self) -> bool {
@@ -644,8 +652,14 @@ impl SessionChecks {
             return check.condition.evaluate_in(options, &[visible], &[]);
         }
         let (rows, ty) = ([("t", self.types.as_slice())], Scalar::Bool.into());
-        RowExpression::compile(&check.bound, &rows, &[], ty, settings_in(options)?)?
-            .evaluate(&[visible], &[])
+        let (bound, settings) = (&check.bound, settings_in(options)?);
+        let compiled = match options.and_then(|it| it.extensions.get::<CatalogExtension>()) {
+            Some(CatalogExtension(lookup)) => {
+                RowExpression::compile_here(bound, &rows, &[], ty, settings, Arc::clone(lookup))
+            }
+            None => RowExpression::compile(bound, &rows, &[], ty, settings),
+        };
+        compiled?.evaluate(&[visible], &[])
     }
 }
 

@@ -110,6 +110,8 @@ pub struct BoundInsert {
     pub source: LogicalQuery,
     /// Of a VALUES list or DEFAULT VALUES, if it can be computed without a plan.
     pub first_row: Option<FirstRow>,
+    /// The columns whose values come unchanged from a table's column of the same domain.
+    pub copied: Vec<String>,
     pub on_conflict: Option<OnConflict>,
     pub returning: Option<BoundReturning>,
     pub checks: Vec<RowCheck>,

@@ -48,7 +48,8 @@ pub use context::scope::NamedColumn;
 pub use expr::domain::domain_conditions;
 pub use expr::standalone::{
     IndexPart, bind_check, bind_copy_condition, bind_expression, bind_expression_in,
-    bind_generation, bind_index_part, bind_parameter_value, bind_stored, one_row_of, trigger_rows,
+    bind_generation, bind_index_part, bind_parameter_value, bind_stored, for_shared_definition,
+    one_row_of, trigger_rows,
 };
 pub use view::{check_view_limits, column_origins, needs_primary_key};
 

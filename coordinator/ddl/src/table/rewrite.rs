@@ -28,6 +28,7 @@ use executor::session::SessionState;
 use executor::session::definer::{AsOwner, prepare_as_server};
 use functions::context::SessionSettings;
 use partition::key::{KeyColumn, KeySchema};
+use schema::privileges::{check_routine, refused_function};
 use syntax::ast::{Expr, Ident, ObjectName, Overriding, Query, Select, Source};
 use syntax::parse::ParsedStatement;
 use types::format_settings::FormatSettings;
@@ -306,6 +307,9 @@ async fn fill(
         Some(_) => session.prepare(&parsed, Vec::new())?,
         None => prepare_as_server(session, &parsed, Vec::new())?,
     };
+    if rewrite.source.is_none() {
+        check_calls(caller, &insert)?;
+    }
     // The rows would get the owner's name in place of the caller's.
     if caller != session.role() && rewrite.source.is_none() && names_current_user(&insert) {
         let refused = "current_user in the rewrite of a table by another role than its owner";
@@ -318,6 +322,14 @@ async fn fill(
         }
         _ => Ok(0),
     }
+}
+
+/// 42501 for a function of the new values that the caller may not execute. The statement was bound
+/// as the server, which has checked nothing.
+fn check_calls(caller: Oid, insert: &Prepared) -> Result<(), Report> {
+    let (state, bound) = (insert.view.state(), &insert.bound);
+    bound.accesses.routines.iter().try_for_each(|it| check_routine(state, caller, *it))?;
+    refused_function(state, caller, bound).map_or(Ok(()), Err)
 }
 
 fn names_current_user(insert: &Prepared) -> bool {

@@ -152,7 +152,7 @@ impl PointInsert {
         }
         self.target.generate(&mut visible)?;
         let format = session.settings.format();
-        self.target.check(&visible, format, session.check_options(&self.target).as_ref())?;
+        self.target.check(&visible, &[], format, session.check_options(&self.target).as_ref())?;
         let returned =
             self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?;
         let (key, stored) = RowIds::default().stored(session, &self.target, visible).await?;

@@ -6,7 +6,9 @@ use common::error::Report;
 use common::ids::Oid;
 use datafusion::config::ConfigOptions;
 use functions::context::SessionSettings;
+use query::row_expression::execution_props;
 use schema::isolation::Modes;
+use schema::privileges::refused_call;
 use schema::schema_view::SchemaView;
 use schema::settings::{Revision, Settings};
 use schema::target_table::TargetTable;
@@ -101,6 +103,14 @@ impl SessionState {
 
     /// The same for the constraints of a table, if they need them.
     pub(crate) fn check_options(&self, target: &TargetTable) -> Option<Arc<ConfigOptions>> {
+        if target.looks_up_settings() {
+            // The catalog also answers other functions, which must not be revoked ones.
+            let (view, checks) = (self.view(), target.checks.iter().map(|check| &check.bound));
+            if refused_call(view.state(), self.role(), checks).is_none() {
+                let lookup = Some(self.catalog_lookup(&view));
+                return execution_props(&self.expression_settings(), lookup).config_options;
+            }
+        }
         target.reads_session().then(|| self.clock_options(&self.view()))
     }
 

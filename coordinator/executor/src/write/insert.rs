@@ -248,7 +248,7 @@ pub(crate) async fn execute(
         .transpose()?;
     let context = statement_context(session, &prepared.view).await?;
     let given = PlanInputs::new(context, prepared, parameters);
-    let checks = RowChecks::new(session, &types, &bound.checks, &given)?;
+    let checks = RowChecks::new(session, &types, &bound.checks, &given)?.copying(&bound.copied);
     let mut returned = Returned::new(returning.as_ref(), &given);
     let Outcome { count, rows } = if let Some(on_conflict) = &bound.on_conflict {
         let upsert = Upsert { targets: &targets, on_conflict, given: &given, checks: &checks };

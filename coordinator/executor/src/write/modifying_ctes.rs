@@ -164,7 +164,7 @@ async fn insert(
         Returning::compile_here(list, &types, &prepared.bound.parameters, session, &prepared.view)
     };
     let returning = insert.returning.as_ref().map(compile).transpose()?;
-    let checks = RowChecks::new(session, &types, &insert.checks, given)?;
+    let checks = RowChecks::new(session, &types, &insert.checks, given)?.copying(&insert.copied);
     let mut returned = Returned::new(returning.as_ref(), given);
     let (unsent, touched) = written.next_part(session, &targets)?;
     if let Some(on_conflict) = &insert.on_conflict {

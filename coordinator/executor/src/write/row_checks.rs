@@ -30,7 +30,11 @@ const PASSED_BYTES_MAX: usize = 256;
 
 /// The checks of one execution of a statement.
 #[derive(Default)]
-pub(crate) struct RowChecks<'a>(Vec<Check<'a>>);
+pub(crate) struct RowChecks<'a> {
+    checks: Vec<Check<'a>>,
+    /// See [`compiler::bound::BoundInsert::copied`].
+    copied: &'a [String],
+}
 
 struct Check<'a> {
     bound: &'a RowCheck,
@@ -50,7 +54,12 @@ impl<'a> RowChecks<'a> {
         given: &'a PlanInputs<'a>,
     ) -> Result<Self, Report> {
         let check = |bound| Check::new(session, bound, types.to_vec(), given);
-        checks.iter().map(check).collect::<Result<_, _>>().map(Self)
+        Ok(Self { checks: checks.iter().map(check).collect::<Result<_, _>>()?, copied: &[] })
+    }
+
+    /// The same for an INSERT that copies the values of these columns.
+    pub(crate) fn copying(self, copied: &'a [String]) -> Self {
+        Self { copied, ..self }
     }
 
     /// Fills in the generated columns of a visible row. Then checks the policies of a kind, and
@@ -66,7 +75,10 @@ impl<'a> RowChecks<'a> {
         let session = &mut *AsOwner::for_row(session, target.table.oid)?;
         self.generate_and_admit(session, member, kind, visible).await?;
         let options = session.check_options(target);
-        answering(session, target, |format| target.check(visible, format, options.as_ref())).await
+        answering(session, target, |format| {
+            target.check(visible, self.copied, format, options.as_ref())
+        })
+        .await
     }
 
     /// The same for the new form of the stored row `old`.
@@ -96,7 +108,7 @@ impl<'a> RowChecks<'a> {
     ) -> Result<(), Report> {
         let target = &member.target;
         answering(session, target, |_| target.generate(visible)).await?;
-        for check in &self.0 {
+        for check in &self.checks {
             if check.bound.kind == *kind
                 && !Box::pin(check.holds(session, member.shown(visible.to_vec()))).await?
             {
@@ -113,7 +125,7 @@ impl<'a> RowChecks<'a> {
         member: &Member,
         visible: &[Datum],
     ) -> Result<(), Report> {
-        if self.0.is_empty() {
+        if self.checks.is_empty() {
             return Ok(());
         }
         let (target, row) = (&member.target, member.shown(visible.to_vec()));
@@ -130,7 +142,7 @@ impl<'a> RowChecks<'a> {
         session: &mut SessionState,
         row: &[Datum],
     ) -> Result<Option<Report>, Report> {
-        for check in &self.0 {
+        for check in &self.checks {
             let RowCheckKind::View(view) = &check.bound.kind else { continue };
             if !Box::pin(check.holds(session, row.to_vec())).await? {
                 let message = format!("new row violates check option for view \"{view}\"");

@@ -1,6 +1,6 @@
 //! Resolves the target of ON CONFLICT to a unique key.
 
-use binder::schema::{RelationInfo, UniqueKey};
+use binder::schema::{RelationInfo, RelationKind, UniqueKey};
 use common::collations::Collation;
 use common::definitions::Stored;
 use common::ids::Oid;
@@ -42,10 +42,11 @@ impl Compiler<'_> {
     ) -> Result<Oid> {
         let (elements, condition) = match target {
             Arbiter::Constraint(wanted) => {
+                // A view has the keys of its table, but no constraints.
                 return info
                     .unique_keys
                     .iter()
-                    .find(|k| k.name == *wanted)
+                    .find(|k| k.name == *wanted && info.kind != RelationKind::View)
                     .map(|k| k.oid)
                     .ok_or_else(|| {
                         let message = format!(

@@ -15,7 +15,7 @@ use crate::bound::{BoundInsert, ConflictAction, FirstRow, RowCheckKind};
 use crate::context::ctes::Ctes;
 use crate::context::environment::Environment;
 use crate::context::plan::Plan;
-use crate::context::relation::{Output, Relation};
+use crate::context::relation::Output;
 use crate::context::scope::{RuleRows, Scope, row_table};
 use crate::context::{Compiler, needs_plan, system_columns};
 use crate::dml::assignments::refuse_generated;
@@ -25,8 +25,9 @@ use crate::error::{CompileError, Result};
 use crate::security::target_uses::TargetUses;
 use crate::view::updatable::{InsertTarget, ViewChange, ViewTarget};
 
-/// The plan of the rows to insert, and the first of them if it can be computed without it.
-type InsertSource = (Plan, Option<FirstRow>);
+/// The plan of the rows to insert, the first of them if it can be computed without it, and
+/// [`BoundInsert::copied`].
+type InsertSource = (Plan, Option<FirstRow>, Vec<String>);
 
 impl Compiler<'_> {
     pub(crate) fn insert(&self, insert: &Insert, ctes: Option<&Ctes<'_>>) -> Result<BoundInsert> {
@@ -34,7 +35,7 @@ impl Compiler<'_> {
         let (info, view) = self.used_target(insert.target.relation, ViewChange::Insert, &uses)?;
         let shape = view.as_ref().map_or(&info, |view| &view.shape);
         let positions = self.insert_columns(shape, view.as_ref(), &insert.columns)?;
-        let (source, first_row) = self.insert_source(insert, &info, &positions, ctes)?;
+        let (source, first_row, copied) = self.insert_source(insert, &info, &positions, ctes)?;
         let mut scope = Scope::from(row_table("t", &insert.target.item, shape));
         let mut on_conflict = self.on_conflict(insert.on_conflict.as_ref(), shape, &scope, ctes)?;
         let is_upsert = on_conflict.is_some()
@@ -73,6 +74,7 @@ impl Compiler<'_> {
             target: info.oid,
             source,
             first_row: first_row.filter(|_| checks.is_empty() && info.kind == RelationKind::Table),
+            copied,
             on_conflict,
             returning,
             checks,
@@ -90,10 +92,7 @@ impl Compiler<'_> {
         let values = match &insert.rows {
             InsertedRows::Values(values) => values,
             InsertedRows::Query(query) => {
-                return Ok((
-                    self.insert_query(info, positions, query, insert.overriding, ctes)?.plan,
-                    None,
-                ));
+                return self.insert_query(info, positions, query, insert.overriding, ctes);
             }
         };
         let lists = self.listed_columns(info, positions, values, insert.overriding)?;
@@ -108,7 +107,7 @@ impl Compiler<'_> {
         } else {
             self.rows_of_lists(lists, rows.remove(0), &types)
         };
-        Ok((plan?, first))
+        Ok((plan?, first, Vec::new()))
     }
 
     /// Where the values go in the table's row.
@@ -271,7 +270,7 @@ impl Compiler<'_> {
         query: &Query,
         overriding: Option<Overriding>,
         ctes: Option<&Ctes<'_>>,
-    ) -> Result<Relation> {
+    ) -> Result<InsertSource> {
         let relation = self.query(query, None, ctes)?;
         let given = relation
             .columns
@@ -286,7 +285,23 @@ impl Compiler<'_> {
             value: TypedExpr::new(expr, column.ty),
             origin: None,
         });
-        self.project(relation.plan, outputs.collect())
+        let copied = relation.columns.iter().zip(positions).filter_map(|(output, target)| {
+            let column = &info.columns[target.at];
+            (target.steps.is_empty() && self.is_copy(output, column)).then(|| column.name.clone())
+        });
+        let copied = copied.collect();
+        Ok((self.project(relation.plan, outputs.collect())?.plan, None, copied))
+    }
+
+    /// Whether a value has passed the checks of a column's domain, because a table has it. A rule's
+    /// NEW has not passed them yet.
+    fn is_copy(&self, output: &Output, column: &ColumnInfo) -> bool {
+        let is_table = |oid| self.relation_of(oid).is_ok_and(|it| it.kind == RelationKind::Table);
+        column.ty.alias.is_some()
+            && column.generated.is_none()
+            && output.value.ty.alias_oid() == column.ty.alias_oid()
+            && self.through().is_none()
+            && output.origin.is_some_and(|(relation, _)| is_table(relation))
     }
 }
 

@@ -194,6 +194,7 @@ impl Compiler<'_> {
             return Ok(None);
         };
         if self.inlining.contains(&routine.oid)
+            || super::standalone::is_shared_definition(&self.settings)
             || args
                 .iter()
                 .any(|arg| arg.expr.is_volatile() || functions::effects::has_subquery(&arg.expr))

@@ -47,7 +47,22 @@ pub fn bind_generation(
     })
 }
 
-/// The same for a stored expression.
+/// The settings for a stored definition whose compiled form all sessions share. No function is
+/// inlined there: its body has the search path and the formats of each caller, its caller needs
+/// EXECUTE, and a job may have to change its role for it.
+pub fn for_shared_definition(settings: &SessionSettings) -> SessionSettings {
+    let session = settings.of_session();
+    // The mark is a second level of `around`, which no other settings have.
+    let marked = SessionSettings { around: Some(Arc::new(session.clone())), ..session.clone() };
+    SessionSettings { around: Some(Arc::new(marked)), ..settings.for_definition() }
+}
+
+/// Whether the settings are from [`for_shared_definition`].
+pub(super) fn is_shared_definition(settings: &SessionSettings) -> bool {
+    settings.of_session().around.is_some()
+}
+
+/// Binds a stored expression as [`bind_expression`] does.
 pub fn bind_stored(
     stored: &Stored,
     columns: &[NamedColumn],

@@ -28,6 +28,8 @@ impl Compiler<'_> {
             false,
         )?)?;
         name_columns(&mut start.columns, &tree.item);
+        // Later rows are not from the tables of the start.
+        start.columns.iter_mut().for_each(|column| column.origin = None);
         let (lists, columns) = (self.work_lists(&start.plan), start.columns.clone());
         let types: Vec<SqlType> = columns.iter().map(|column| column.value.ty).collect();
         let body = CteBody::WorkTable { lists: lists.clone(), columns: columns.clone() };
