@@ -46,9 +46,11 @@ impl Core {
     }
 
     async fn outcome_or_forbid(self: &Arc<Self>, id: TransactionId) -> Result<PrepareOutcome> {
-        let Ok(participant) =
-            self.participants.enter(id, self.clock.monotonic(), || self.is_undecided(id))
-        else {
+        // A question is no sign of life from the coordinator. If it counted as one, repeated
+        // questions would keep a prepared participant from ever asking the others.
+        let enter =
+            || self.participants.enter(id, self.clock.monotonic(), || self.is_undecided(id));
+        let Ok(participant) = self.participants.get(id).map_or_else(enter, Ok) else {
             return Ok(match self.engine.transaction_state(id) {
                 TransactionState::Committed(at) => PrepareOutcome::Decided(Outcome::Committed(at)),
                 TransactionState::Prepared { at, .. } => PrepareOutcome::Prepared(at),

@@ -7,7 +7,7 @@ use common::ids::{GroupId, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use rpc::worker_api::*;
 
-use crate::cluster::{Cluster, TestTable, n_of, row};
+use crate::cluster::{Cluster, TestTable, n_of, row, until};
 
 async fn lock(
     cluster: &Cluster,
@@ -417,6 +417,24 @@ async fn prepares_of_two_workers_make_a_commit() {
         cluster.worker(2).prepare_outcome_of(transaction).await.unwrap(),
         PrepareOutcome::Decided(Outcome::Committed(at))
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn questions_do_not_keep_the_participants_from_deciding() {
+    let cluster = Cluster::start(2).await;
+    let table = cluster.table(2).await;
+    let (a, b) = one_each(&cluster, &table);
+    let transaction = cluster.begin().await;
+    for (number, id) in [(1, a), (2, b)] {
+        let writes =
+            vec![cluster.write(&table, id, Some(row(id, Some(7), "")), Precondition::None)];
+        cluster.worker(number).prepare(prepare(&cluster, transaction, writes)).await.unwrap();
+    }
+    let is_committed = async |number| {
+        let outcome = cluster.worker(number).prepare_outcome_of(transaction).await.unwrap();
+        matches!(outcome, PrepareOutcome::Decided(Outcome::Committed(_)))
+    };
+    until(async || [is_committed(1).await, is_committed(2).await] == [true, true]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
