@@ -61,6 +61,9 @@ struct CacheKey {
     literal_format: Option<String>,
     temporary_schema: Option<Arc<str>>,
     declared: Vec<Option<SqlType>>,
+    /// A built-in statement can have the text of another statement, and yet bind differently.
+    is_own: bool,
+    ignores_rules: bool,
 }
 
 impl CacheKey {
@@ -77,6 +80,8 @@ impl CacheKey {
             literal_format: None,
             temporary_schema: session.temporary_schema.clone(),
             declared,
+            is_own: false,
+            ignores_rules: false,
         }
     }
 
@@ -199,6 +204,8 @@ impl StatementCache {
         }
         let view = session.view();
         let mut key = CacheKey::new(session, &view, statement.shared_text(), declared);
+        key.is_own = statement.is_own;
+        key.ignores_rules = statement.ignores_rules;
         let own = statement.literal_format.as_deref();
         key.literal_format = own
             .filter(|own| !own.reads_like(session.settings.format()))
