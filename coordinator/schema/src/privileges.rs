@@ -23,7 +23,8 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use compiler::accesses::{Access, AccessKind, Accesses};
+use compiler::NamedColumn;
+use compiler::accesses::{Access, AccessKind, Accesses, Calls};
 use compiler::bound::{Bound, BoundStatement, ConflictAction};
 use datafusion::logical_expr::Expr;
 use logical::LogicalQuery;
@@ -260,6 +261,14 @@ impl Revoked {
             .map(|(refused, _)| denied("function", refused))
     }
 
+    /// For the checks, generated columns, indexes and domains of the tables that are written.
+    fn refusal_in_tables(&self, state: &CatalogState, accesses: &Accesses) -> Option<Report> {
+        accesses.relations.iter().find_map(|access| {
+            let (computed, of_domains) = computed_by(state, access);
+            self.refusal_in(&computed).or_else(|| of_domains.iter().find_map(|it| self.refusal(it)))
+        })
+    }
+
     fn refusal_in<'a>(&self, exprs: impl IntoIterator<Item = &'a Expr>) -> Option<Report> {
         let mut found = None;
         for expr in exprs {
@@ -283,12 +292,44 @@ pub fn refused_call<'a>(
     Revoked::of(state, role)?.refusal_in(exprs)
 }
 
-/// The same for a statement, and for what the tables that it writes compute of their rows.
+/// The same for what a table computes of the rows that are written to it without a plan.
+pub fn refused_in_tables(state: &CatalogState, role: Oid, accesses: &Accesses) -> Option<Report> {
+    Revoked::of(state, role)?.refusal_in_tables(state, accesses)
+}
+
+/// 42501 for one of the functions, built in or not, that a role may not execute.
+pub fn check_calls(state: &CatalogState, role: Oid, calls: &Calls) -> Result<(), Report> {
+    calls.routines.iter().try_for_each(|routine| check_routine(state, role, *routine))?;
+    let revoked = calls.names.first().and_then(|_| Revoked::of(state, role));
+    revoked.and_then(|it| calls.names.iter().find_map(|name| it.refusal(name))).map_or(Ok(()), Err)
+}
+
+/// The same for an expression that the role of `settings` computes outside its own statements.
+/// Whoever computes it reports one that cannot be bound.
+pub fn check_expression(
+    state: &CatalogState,
+    tree: &syntax::ast::Expr,
+    columns: &[NamedColumn],
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<(), Report> {
+    if state.is_superuser(settings.role) {
+        return Ok(());
+    }
+    compiler::expression_calls(tree, columns, ty, settings)
+        .map_or(Ok(()), |calls| check_calls(state, settings.role, &calls))
+}
+
+/// 42501 for a built-in function of a statement, or any of its domains' checks, that a role may not
+/// execute. That includes what the tables that it writes compute of their rows.
 pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Option<Report> {
+    if let Err(refused) = check_calls(state, role, &bound.accesses.in_domains) {
+        return Some(refused);
+    }
     let revoked = Revoked::of(state, role)?;
-    let accesses = bound.accesses.relations.iter();
-    let stored: Vec<Expr> = accesses.flat_map(|it| computed_by(state, it)).collect();
-    let mut found = revoked.refusal_in(beside_plans(&bound.statement).into_iter().chain(&stored));
+    let mut found = revoked
+        .refusal_in(beside_plans(&bound.statement))
+        .or_else(|| revoked.refusal_in_tables(state, &bound.accesses));
     let mut look = |name: &str| found = found.take().or_else(|| revoked.refusal(name));
     let mut in_plan = |plan: &mut LogicalQuery| {
         plan.query().has_part(|part| {
@@ -311,12 +352,15 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
 }
 
 /// The checks, generated columns and index expressions that a write computes. An UPDATE computes
-/// the last two only if it assigns a column that they read.
-fn computed_by(state: &CatalogState, access: &Access) -> Vec<Expr> {
+/// the last two only if it assigns a column that they read. Beside them are the names of the
+/// functions in the domains of the assigned columns.
+fn computed_by(state: &CatalogState, access: &Access) -> (Vec<Expr>, Vec<String>) {
     let is_insert = access.kind == AccessKind::Insert;
     // A query that locks rows assigns no column.
     let writes = is_insert || (access.kind == AccessKind::Update && !access.columns.is_empty());
-    let Some(table) = state.table(access.relation).filter(|_| writes) else { return Vec::new() };
+    let Some(table) = state.table(access.relation).filter(|_| writes) else {
+        return (Vec::new(), Vec::new());
+    };
     let columns = stored_columns(&table.columns);
     let reader = LazyCell::new(|| {
         let types = Arc::clone(state.user_types());
@@ -340,7 +384,12 @@ fn computed_by(state: &CatalogState, access: &Access) -> Vec<Expr> {
     all.retain(|expr| is_insert || has_part(expr, is_assigned));
     let checks = table.checks.iter().filter(|check| !check.not_enforced);
     all.extend(checks.filter_map(|check| bind(&check.expression, Scalar::Bool.into())));
-    all
+    let of_domains = table
+        .visible_columns()
+        .filter(|it| it.domain.is_some() || it.ty.scalar.is_made())
+        .filter(|it| is_insert || access.columns.contains(&it.attnum))
+        .filter_map(|it| compiler::domain_calls(it.ty, it.domain, &reader).ok());
+    (all, of_domains.flat_map(|calls| calls.names).collect())
 }
 
 /// The expressions of a statement that may be in none of its plans.

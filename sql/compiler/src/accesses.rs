@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use common::ids::Oid;
+use datafusion::logical_expr::Expr;
+use functions::effects::has_part;
 
 pub use binder::schema::AccessKind;
 
@@ -18,12 +20,43 @@ pub struct Access {
     pub columns: BTreeSet<i16>,
 }
 
+/// The functions of expressions that stand in no plan.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Calls {
+    /// The user-defined ones, also those that were inlined.
+    pub routines: BTreeSet<Oid>,
+    /// What the compiled expressions call, under the names that plans use.
+    pub names: BTreeSet<String>,
+}
+
+impl Calls {
+    /// Those of an expression whose compilation has recorded `accesses`.
+    pub(crate) fn of(expr: &Expr, accesses: Accesses) -> Self {
+        let mut calls = accesses.in_domains;
+        calls.routines.extend(accesses.routines);
+        has_part(expr, |part| {
+            if let Expr::ScalarFunction(call) = part {
+                calls.names.insert(call.func.name().to_owned());
+            }
+            false
+        });
+        calls
+    }
+
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.routines.extend(&other.routines);
+        self.names.extend(other.names.iter().cloned());
+    }
+}
+
 /// All that a statement uses, in the order in which it is named.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Accesses {
     pub relations: Vec<Access>,
     /// The user-defined functions.
     pub routines: Vec<Oid>,
+    /// What the checks of the domains call that it casts to.
+    pub in_domains: Calls,
     /// The name of a materialized view that is read and has not been populated. The statement can
     /// be part of a definition, but it cannot run.
     pub unpopulated: Option<String>,
@@ -48,6 +81,7 @@ impl Accesses {
             self.of(access.relation, access.through, access.kind).columns.extend(&access.columns);
         }
         part.routines.iter().for_each(|routine| self.call(*routine));
+        self.in_domains.add(&part.in_domains);
         self.unpopulated = self.unpopulated.take().or_else(|| part.unpopulated.clone());
     }
 

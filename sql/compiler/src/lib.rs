@@ -45,11 +45,11 @@ mod view;
 
 pub use context::providers::{provider, source_of};
 pub use context::scope::NamedColumn;
-pub use expr::domain::domain_conditions;
+pub use expr::domain::{domain_calls, domain_conditions};
 pub use expr::standalone::{
     IndexPart, bind_check, bind_copy_condition, bind_expression, bind_expression_in,
-    bind_generation, bind_index_part, bind_parameter_value, bind_stored, for_shared_definition,
-    one_row_of, trigger_rows,
+    bind_generation, bind_index_part, bind_parameter_value, bind_stored, expression_calls,
+    for_shared_definition, one_row_of, trigger_rows,
 };
 pub use view::{check_view_limits, column_origins, needs_primary_key};
 

@@ -11,11 +11,13 @@ use catalog::objects::{Column, Enforcement, Table};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::types::Scalar;
 use executor::inner_queries::has_row;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use executor::triggers::schema_events::Rewritten;
 use partition::key::KeySchema;
+use schema::privileges::check_expression;
 use syntax::ast::{Expr, ObjectName, Source, Test};
 
 use crate::change::proposal::{propose_now, redefine};
@@ -245,6 +247,7 @@ async fn validate_columns(
         }
     }
     for check in table.checks.iter().filter(|check| plan.checks.contains(&check.oid)) {
+        check_functions(session, table, &Expr::stored(&check.expression))?;
         if has_row_where(session, table, !Expr::stored(&check.expression)).await? {
             let message = format!(
                 "check constraint \"{}\" of relation \"{}\" is violated by some row",
@@ -285,4 +288,12 @@ pub(super) async fn has_row_where(
 ) -> Result<bool, Report> {
     let rows = Source::only(ObjectName::of_oid(table.oid));
     Box::pin(has_row(&mut *AsOwner::of(session, table.oid)?, rows, condition)).await
+}
+
+/// 42501 for a function of a CHECK that the caller may not execute. Its validation is bound as
+/// the server, which checks nothing.
+fn check_functions(session: &SessionState, table: &Table, condition: &Expr) -> Result<(), Report> {
+    let columns: Vec<_> = table.visible_columns().map(Column::named).collect();
+    let (ty, settings) = (Scalar::Bool.into(), session.expression_settings());
+    check_expression(&session.state(), condition, &columns, ty, &settings)
 }

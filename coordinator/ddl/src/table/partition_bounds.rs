@@ -17,6 +17,7 @@ use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use query::row_expression::RowExpression;
 use schema::partition_routing::ends;
+use schema::privileges::check_expression;
 use syntax::ast::{Expr, ObjectName, Source};
 use syntax::table::partition_clause::{BoundValues, PartitionBound as WrittenBound};
 
@@ -153,6 +154,7 @@ fn read(
         let settings = &context.settings;
         let bound = compiler::bind_expression_in("partition bound", expr, &[], ty, settings)
             .map_err(|e| e.report())?;
+        check_expression(&context.state, expr, &[], ty, settings)?;
         RowExpression::compile(&bound.expr, &[], &[], ty, settings)?.evaluate(&[], &[])
     };
     let end =

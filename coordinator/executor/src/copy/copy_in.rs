@@ -9,11 +9,13 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use compiler::accesses::{AccessKind, Accesses};
 use functions::context::{CatalogLookup, SessionSettings};
 use functions::domains::Guard;
 use functions::evaluation::call_order::RowCalls;
 use functions::routines::has_call;
 use query::row_expression::RowExpression;
+use schema::privileges::{check_expression, refused_in_tables};
 use schema::target_table::{TargetTable, check_domain, guard};
 use schema::target_tree::Member;
 use syntax::ast;
@@ -164,13 +166,12 @@ fn compile(
     };
 
     let mut options = copy_options(&copy.options, &shape)?;
-    let skipped = skipped_rows(&copy.options)?;
+    let (format, skipped) = (options.format, skipped_rows(&copy.options)?);
     let condition = copy
         .condition
         .as_ref()
         .map(|wanted| condition(wanted, &table, &settings, Arc::clone(&lookup)))
         .transpose()?;
-    let format = options.format;
     // A header that is looked at comes as a row.
     let (header_is_due, null) = (options.header_must_match, options.null.clone());
     options.header &= !header_is_due;
@@ -178,6 +179,7 @@ fn compile(
         Some(_) => defaults_of_fields(&table, &settings, &lookup)?,
         None => Vec::new(),
     };
+    check_functions(session, copy, &table, !defaults.is_empty(), &settings)?;
     let reader = CopyReader::new(options, fields.len());
     session.statement.row_events.clear();
     session.statement.found_keys.clear();
@@ -222,6 +224,33 @@ fn compile(
         has_begun: false,
     };
     Ok((copy, has_consequences || has_calls))
+}
+
+/// 42501 for a function that the rows would pass through and the role may not execute.
+fn check_functions(
+    session: &SessionState,
+    copy: &Copy,
+    table: &CopyTable,
+    has_all_defaults: bool,
+    settings: &SessionSettings,
+) -> Result<(), Report> {
+    let (state, columns) = (session.state(), &table.relation.columns);
+    if let Some(wanted) = &copy.condition {
+        let named: Vec<_> =
+            columns.iter().map(|it| (it.name.clone(), it.ty, it.collation)).collect();
+        check_expression(&state, wanted, &named, Scalar::Bool.into(), settings)?;
+    }
+    for (at, column) in columns.iter().enumerate() {
+        if let Some(default) = &column.default
+            && (has_all_defaults || !table.columns.contains(&at))
+        {
+            let tree = ast::Expr::stored(default);
+            check_expression(&state, &tree, &[], column.ty, &settings.for_definition())?;
+        }
+    }
+    let mut accesses = Accesses::default();
+    accesses.of(table.relation.oid, None, AccessKind::Insert);
+    refused_in_tables(&state, session.role(), &accesses).map_or(Ok(()), Err)
 }
 
 /// The table, what takes the rows, what has statement triggers, and whether there is more to do

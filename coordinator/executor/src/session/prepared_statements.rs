@@ -10,6 +10,7 @@ use common::sqlstate::SqlState;
 use functions::resolve;
 use parking_lot::Mutex;
 use query::row_expression::RowExpression;
+use schema::privileges::check_calls;
 use schema::target_table::check_parameters;
 use syntax::clause::execute::Execute;
 
@@ -127,8 +128,11 @@ pub fn prepared_with_values(
     let settings = session.expression_settings();
     let mut values = Vec::with_capacity(types.len());
     for (number, (tree, ty)) in (1..).zip(arguments.iter().zip(types.iter())) {
-        let bound =
+        let (bound, calls) =
             compiler::bind_parameter_value(tree, number, *ty, &settings).map_err(|e| e.report())?;
+        if !calls.routines.is_empty() || !calls.names.is_empty() {
+            check_calls(&session.state(), session.role(), &calls)?;
+        }
         values.push(match resolve::constant(&bound.expr, *ty) {
             Some(value) => value,
             None => {

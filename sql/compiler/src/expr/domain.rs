@@ -14,6 +14,7 @@ use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use syntax::statement::user_type::VALUE;
 
+use crate::accesses::Calls;
 use crate::context::Compiler;
 use crate::error::Result;
 
@@ -30,9 +31,11 @@ impl Compiler<'_> {
 
     /// The value, if it fulfils the conditions of the type's domain and of those in the type.
     pub(crate) fn in_domain(&self, value: TypedExpr, ty: SqlType) -> Result<TypedExpr> {
-        let Some(conditions) = domain_conditions(ty, ty.alias_oid(), &self.settings)? else {
+        let mut calls = Calls::default();
+        let Some(conditions) = of_type(ty, ty.alias_oid(), &self.settings, &mut calls)? else {
             return Ok(value);
         };
+        self.accesses.borrow_mut().in_domains.add(&calls);
         self.calls_routines.set(self.calls_routines.get() || conditions.calls_routines());
         Ok(resolve::in_domain(value, Arc::new(conditions)))
     }
@@ -50,32 +53,56 @@ pub fn domain_conditions(
     domain: Option<Oid>,
     settings: &SessionSettings,
 ) -> Result<Option<Conditions>> {
+    of_type(ty, domain, settings, &mut Calls::default())
+}
+
+/// The functions that [`domain_conditions`] call or have inlined.
+pub fn domain_calls(ty: SqlType, domain: Option<Oid>, settings: &SessionSettings) -> Result<Calls> {
+    let mut calls = Calls::default();
+    of_type(ty, domain, settings, &mut calls)?;
+    Ok(calls)
+}
+
+fn of_type(
+    ty: SqlType,
+    domain: Option<Oid>,
+    settings: &SessionSettings,
+    calls: &mut Calls,
+) -> Result<Option<Conditions>> {
     let elements = |conditions| Conditions::Elements(Box::new(conditions));
     Ok(match (domain.and_then(|domain| settings.types.by_either_oid(domain)), ty.scalar) {
-        (Some((domain, false)), _) => of_domain(domain, settings)?,
-        (Some((domain, true)), _) => of_domain(domain, settings)?.map(elements),
-        (None, _) if ty.is_array => domain_conditions(ty.element(), None, settings)?.map(elements),
+        (Some((domain, false)), _) => of_domain(domain, settings, calls)?,
+        (Some((domain, true)), _) => of_domain(domain, settings, calls)?.map(elements),
+        (None, _) if ty.is_array => of_type(ty.element(), None, settings, calls)?.map(elements),
         (None, Scalar::Range(kind) | Scalar::Multirange(kind)) => {
-            domain_conditions(kind.element(), kind.element().alias_oid(), settings)?
+            of_type(kind.element(), kind.element().alias_oid(), settings, calls)?
                 .map(|of| Conditions::Bounds(ty.scalar, Box::new(of)))
         }
-        (None, Scalar::Row(of)) => of_columns(of, settings)?,
+        (None, Scalar::Row(of)) => of_columns(of, settings, calls)?,
         (None, _) => None,
     })
 }
 
-fn of_columns(row: RowType, settings: &SessionSettings) -> Result<Option<Conditions>> {
+fn of_columns(
+    row: RowType,
+    settings: &SessionSettings,
+    calls: &mut Calls,
+) -> Result<Option<Conditions>> {
     let mut columns = Vec::new();
     for (at, attribute) in row.definition().visible() {
         columns.extend(
-            domain_conditions(attribute.ty, attribute.domain, settings)?
+            of_type(attribute.ty, attribute.domain, settings, calls)?
                 .map(|conditions| (at, conditions)),
         );
     }
     Ok((!columns.is_empty()).then_some(Conditions::Columns(columns)))
 }
 
-fn of_domain(ty: &UserType, settings: &SessionSettings) -> Result<Option<Conditions>> {
+fn of_domain(
+    ty: &UserType,
+    settings: &SessionSettings,
+    calls: &mut Calls,
+) -> Result<Option<Conditions>> {
     let (chain, reader) =
         (settings.types.domain_chain(ty.oid), LazyCell::new(|| settings.for_definition()));
     let Some(innermost) = chain.last().and_then(|ty| ty.domain()) else { return Ok(None) };
@@ -84,15 +111,16 @@ fn of_domain(ty: &UserType, settings: &SessionSettings) -> Result<Option<Conditi
         let mut sorted: Vec<_> = domain.checks.iter().collect();
         sorted.sort_by(|a, b| a.name.cmp(&b.name));
         for check in sorted {
-            let condition = super::standalone::bind_check(
+            let condition = super::standalone::bind_check_noting(
                 &syntax::ast::Expr::stored(&check.expression),
                 &[(VALUE.to_owned(), base, domain.base.domain_collation())],
                 &reader,
+                calls,
             )?;
             checks.push(Check::new(&check.name, check.expression.clone(), condition.expr));
         }
     }
-    let within = domain_conditions(base, innermost.over, settings)?;
+    let within = of_type(base, innermost.over, settings, calls)?;
     let not_null = chain.iter().filter_map(|ty| ty.domain()).any(|domain| domain.not_null);
     if within.is_none() && !not_null && checks.is_empty() {
         return Ok(None);

@@ -240,12 +240,9 @@ impl Compiler<'_> {
             return Ok(None);
         }
         // It does what its body does.
-        inside
-            .accesses
-            .take()
-            .routines
-            .into_iter()
-            .for_each(|routine| self.accesses.borrow_mut().call(routine));
+        let used = inside.accesses.take();
+        used.routines.iter().for_each(|routine| self.accesses.borrow_mut().call(*routine));
+        self.accesses.borrow_mut().in_domains.add(&used.in_domains);
         self.calls_routines.set(self.calls_routines.get() || inside.calls_routines.get());
         let Some(is_null) = is_null else { return Ok(Some(value)) };
         null_if(is_null, value).map(Some)

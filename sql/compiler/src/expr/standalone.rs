@@ -16,6 +16,7 @@ use functions::typed_expr::TypedExpr;
 use syntax::ast;
 use tree::{Item, ItemId};
 
+use crate::accesses::Calls;
 use crate::context::Compiler;
 use crate::context::environment::Environment;
 use crate::context::scope::{NamedColumn, Scope, ScopeTable};
@@ -85,32 +86,51 @@ pub fn bind_expression_in(
     })
 }
 
+/// The functions that [`bind_expression`] would call or inline.
+pub fn expression_calls(
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<Calls> {
+    let mut calls = Calls::default();
+    bind_alone(tree, columns, Some(ty), settings, "this expression", |compiler, bound| {
+        calls = Calls::of(&bound.expr, compiler.accesses.take());
+        Ok(bound)
+    })?;
+    Ok(calls)
+}
+
 /// Binds what EXECUTE gives for the parameter `$number`, which is of type `ty`.
 pub fn bind_parameter_value(
     tree: &ast::Expr,
     number: usize,
     ty: SqlType,
     settings: &SessionSettings,
-) -> Result<TypedExpr> {
-    bind_alone(tree, &[], Some(ty), settings, "EXECUTE parameters", |compiler, bound| {
-        if has_subquery(&bound.expr) {
-            return Err(CompileError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cannot use subquery in EXECUTE parameter",
-            ));
-        }
-        let (from, to) = (bound.ty.plain_name(), ty.plain_name());
-        resolve::assignment_cast(&compiler.cx(), bound, ty, "").map_err(|error| match error {
-            FunctionError::TypeMismatch { .. } | FunctionError::Unassignable { .. } => {
-                let message = format!(
-                    "parameter ${number} of type {from} cannot be coerced to the expected type \
-                     {to}"
-                );
-                FunctionError::TypeMismatch { message, hint: error.hint() }.into()
+) -> Result<(TypedExpr, Calls)> {
+    let mut calls = Calls::default();
+    let value =
+        bind_alone(tree, &[], Some(ty), settings, "EXECUTE parameters", |compiler, bound| {
+            calls = Calls::of(&bound.expr, compiler.accesses.take());
+            if has_subquery(&bound.expr) {
+                return Err(CompileError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "cannot use subquery in EXECUTE parameter",
+                ));
             }
-            other => other.into(),
-        })
-    })
+            let (from, to) = (bound.ty.plain_name(), ty.plain_name());
+            resolve::assignment_cast(&compiler.cx(), bound, ty, "").map_err(|error| match error {
+                FunctionError::TypeMismatch { .. } | FunctionError::Unassignable { .. } => {
+                    let message = format!(
+                        "parameter ${number} of type {from} cannot be coerced to the expected type \
+                     {to}"
+                    );
+                    FunctionError::TypeMismatch { message, hint: error.hint() }.into()
+                }
+                other => other.into(),
+            })
+        })?;
+    Ok((value, calls))
 }
 
 /// Binds the condition of a CHECK constraint.
@@ -118,6 +138,16 @@ pub fn bind_check(
     tree: &ast::Expr,
     columns: &[NamedColumn],
     settings: &SessionSettings,
+) -> Result<TypedExpr> {
+    bind_check_noting(tree, columns, settings, &mut Calls::default())
+}
+
+/// The same, and adds its functions to `calls`.
+pub(super) fn bind_check_noting(
+    tree: &ast::Expr,
+    columns: &[NamedColumn],
+    settings: &SessionSettings,
+    calls: &mut Calls,
 ) -> Result<TypedExpr> {
     let bound =
         bind_alone(tree, columns, None, settings, "check constraints", |compiler, bound| {
@@ -127,6 +157,7 @@ pub fn bind_check(
                     "cannot use subquery in check constraint",
                 ));
             }
+            calls.add(&Calls::of(&bound.expr, compiler.accesses.take()));
             Ok(resolve::to_boolean(&compiler.cx(), bound, "CHECK")?)
         })?;
     Ok(bound)

@@ -9,6 +9,7 @@ use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use query::row_expression::RowExpression;
+use schema::privileges::check_expression;
 use schema::target_table::{check_domain, guard};
 use syntax::ast::{Expr, Literal};
 use syntax::table::create::ColumnDefinition;
@@ -128,10 +129,12 @@ fn filling(session: &SessionState, column: &Column) -> Result<Filling, Report> {
         None if calls_routines => return Ok(Filling::Each(Literal::Null.into())),
         None => Datum::Null,
         Some(default) => {
-            let bound = compiler::bind_stored(&default, &[], column.ty, &settings.for_definition())
+            let (tree, reader) = (Expr::stored(&default), settings.for_definition());
+            check_expression(&session.state(), &tree, &[], column.ty, &reader)?;
+            let bound = compiler::bind_stored(&default, &[], column.ty, &reader)
                 .map_err(|error| error.report())?;
             if calls_routines || bound.expr.is_volatile() {
-                return Ok(Filling::Each(Expr::stored(&default)));
+                return Ok(Filling::Each(tree));
             }
             let lookup = session.catalog_lookup(&session.view());
             RowExpression::compile_here(&bound.expr, &[], &[], column.ty, &settings, lookup)?
