@@ -26,11 +26,23 @@ use num_bigint::{BigInt, Sign};
 use num_traits::{Signed, Zero};
 use serde::{Deserialize, Serialize};
 
+use crate::tasks::interrupt;
+
 /// The largest display scale of a result, as in PostgreSQL.
 pub const MAX_DISPLAY_SCALE: u16 = 16383;
 /// Twice the digits that a numeric can have before its point. A damaged exponent must not make a
 /// number of billions of digits.
 const EXPONENT_MAX: u32 = 1 << 18;
+/// A number with more bits takes tens of microseconds to convert, and the longest milliseconds.
+const SHORT_BITS_MAX: u64 = 4_096;
+
+/// An interruption point, if this number is long. Loops over values count each as a short step.
+#[inline]
+fn check_if_long(value: &BigDecimal) {
+    if value.as_bigint_and_scale().0.bits() > SHORT_BITS_MAX {
+        interrupt::check();
+    }
+}
 
 /// A value of type numeric. Finite values carry a display scale: the digits after the point that
 /// are printed.
@@ -52,11 +64,9 @@ impl Numeric {
 
     /// A finite value; a negative scale becomes zero, which changes no digit.
     pub fn finite(value: BigDecimal) -> Self {
-        if value.fractional_digit_count() < 0 {
-            Self::Finite(value.with_scale(0))
-        } else {
-            Self::Finite(value)
-        }
+        let value = if value.fractional_digit_count() < 0 { value.with_scale(0) } else { value };
+        check_if_long(&value);
+        Self::Finite(value)
     }
 
     /// NaN in a Decimal128: it has more digits than any number there, and is greater than all, as
@@ -128,6 +138,7 @@ impl Numeric {
         out.push(class);
         let Self::Finite(value) = self else { return };
         if class != 2 {
+            check_if_long(value);
             let start = out.len();
             let (unscaled, scale) = value.as_bigint_and_exponent();
             let text = unscaled.magnitude().to_str_radix(10);
@@ -207,6 +218,7 @@ impl Numeric {
         let signed = if class == 1 { -magnitude } else { magnitude };
         let value =
             BigDecimal::new(signed, length - i64::from(exponent)).with_scale(i64::from(scale));
+        check_if_long(&value);
         Some((Self::Finite(value), at + 2))
     }
 }
@@ -256,6 +268,7 @@ impl fmt::Display for Numeric {
             Self::Infinity => f.write_str("Infinity"),
             Self::NaN => f.write_str("NaN"),
             Self::Finite(value) => {
+                check_if_long(value);
                 let (unscaled, scale) = value.as_bigint_and_exponent();
                 let digits = unscaled.magnitude().to_str_radix(10);
                 if unscaled.sign() == Sign::Minus {

@@ -5,6 +5,7 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use types::datetime::interval;
 use types::error::ValueError;
+use types::size;
 
 use super::rows::RowState;
 use super::table::{RowKind, Shape};
@@ -122,7 +123,10 @@ impl Sorted {
         let count = self.values.len();
         if self.goal == Goal::Discrete {
             let row = (fraction * count as f64).ceil() as usize;
-            return Ok(self.values[row.saturating_sub(1).min(count - 1)].clone());
+            let value = &self.values[row.saturating_sub(1).min(count - 1)];
+            // Each of many fractions makes a copy.
+            size::check(value)?;
+            return Ok(value.clone());
         }
         let position = fraction * (count - 1) as f64;
         let (low, high) = (position.floor() as usize, (position.ceil() as usize).min(count - 1));

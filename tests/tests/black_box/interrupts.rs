@@ -56,6 +56,8 @@ const ENDLESS: &[&str] = &[
      s",
     "select count(*) from (select i from generate_series(1, 100000000000) i group by i) s",
     "select array_fill(1, array[300000]) && array_fill(2, array[300000])",
+    "select ('{' || repeat('1e131000,', 3000) || '1}')::numeric[] is null",
+    "select count(*) from generate_series(1e131000, 1e131000 + 3000, 1)",
     "select count(factorial(30000 + i % 2)) from generate_series(1, 1000000) i",
     "select count(power(1.5 + i % 9, 1000.123456789)) from generate_series(1, 1000000000) i",
     "do 'begin loop end loop; end'",

@@ -51,6 +51,7 @@ pub fn write_numeric(value: &Numeric, out: &mut Vec<u8>) {
     if let Ok(small) = i128::try_from(unscaled.as_ref()) {
         return put_unscaled(small, scale, out);
     }
+    super::decimal::step_on(&unscaled);
     if unscaled.is_negative() {
         out.push(b'-');
     }

@@ -9,8 +9,8 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
 use types::error::ValueError;
-use types::json;
 use types::value::{from_json, record_text};
+use types::{json, size};
 
 use crate::collation::Derivation;
 use crate::definition::{Args, Definition, fail, row};
@@ -348,7 +348,10 @@ fn populate_set(args: &Args<'_>) -> Result<Datum, ValueError> {
                 format!("argument of {function} must be an array of objects"),
             );
         }
-        rows.push(from_json::populate(base, element, definition, &args.settings().format)?);
+        let populated = from_json::populate(base, element, definition, &args.settings().format)?;
+        // Each row has a copy of the base's fields.
+        size::check(&populated)?;
+        rows.push(populated);
     }
     Ok(Datum::Array(rows.into()))
 }

@@ -6,6 +6,7 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use types::error::ValueError;
 use types::hstore::{Hstore, Pair, null_key};
+use types::size;
 use types::value::{array, record_text, text_input, text_output};
 
 use crate::definition::{Args, Definition, RowFn, aliased, fail, row, text};
@@ -21,9 +22,10 @@ const STRICT: [(&str, &str, RowFn); 23] = [
     ("-> fetchval", "(hstore,text) text", |a| Ok(optional(hstore(a, 0)?.get(a.text(1)?)))),
     ("-> slice_array", "(hstore,text[]) text[]", |a| {
         let pairs = hstore(a, 0)?;
-        Ok(Datum::Array(a.array(1)?.with_elements(
-            a.texts(1)?.map(|key| optional(key.and_then(|key| pairs.get(key)))).collect(),
-        )))
+        let values: Vec<_> = a.texts(1)?.map(|key| key.and_then(|key| pairs.get(key))).collect();
+        let content = values.iter().flatten().map(|value| value.len()).sum();
+        let _reserved = size::reserve_array(values.len(), content)?;
+        Ok(Datum::Array(a.array(1)?.with_elements(values.into_iter().map(optional).collect())))
     }),
     ("slice", "(hstore,text[]) hstore", |a| {
         let pairs = hstore(a, 0)?;
