@@ -10,7 +10,10 @@ use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::prepared::Prepared;
 use publisher::pgoutput::{Change, Relation, Row, Value};
-use syntax::ast::{Expr, Ident, Kind, Overriding, Query, RelationName, Select, Source, TypeName};
+use syntax::ast::{
+    Alias, Body, Cte, Expr, Ident, Kind, ObjectName, Overriding, Query, RelationName, Select,
+    Source, TypeName, With,
+};
 use types::text::quoting::quote_ident;
 
 use super::local::Local;
@@ -44,6 +47,8 @@ enum Shape {
     Delete,
     /// Finds the row if it has another value in this column.
     Differs(usize),
+    /// Deletes the row, and inserts it again with new values in these columns.
+    Replace(Vec<usize>),
 }
 
 /// Holds for one definition of each table.
@@ -55,6 +60,8 @@ pub(super) struct Target {
     /// The [written](Self::written) ones, and then those of the key that are generated here.
     pub(super) columns: Vec<Mapped>,
     written: usize,
+    /// The names of all columns that an INSERT here can set, also those that are not published.
+    stored: Vec<String>,
     /// The columns that find a row, as indexes into those.
     pub(super) key: Vec<usize>,
     /// Whether an index allows only one row for each such key.
@@ -137,18 +144,21 @@ impl Target {
         let partitions =
             if is_partitioned { local.state().descendants(table.oid) } else { Vec::new() };
         let mut triggers = partitions.iter().flat_map(|it| &it.triggers).chain(&table.triggers);
+        let stored: Vec<String> =
+            table.visible_columns().filter(is_stored).map(|it| it.name.clone()).collect();
         Ok(Self {
             name: name.to_string(),
             only: RelationName { name, is_only: !is_partitioned },
             is_unique: unique.is_some(),
             key: unique.unwrap_or_else(|| identity.iter().map(|(_, at)| *at).collect()),
-            is_complete: table.visible_columns().filter(is_stored).count() == written,
+            is_complete: stored.len() == written,
             has_triggers: triggers.any(|trigger| trigger.is_active(true) && !trigger.is_of_key()),
             is_streamed: is_streamed(&local.state(), partitions.iter().chain([table])),
             width: relation.columns.len(),
             statements: HashMap::new(),
             columns,
             written,
+            stored,
         })
     }
 
@@ -168,7 +178,8 @@ impl Target {
             let message = format!("the publisher has sent other columns for table {}", self.name);
             return Err(Report::new(SqlState::PROTOCOL_VIOLATION, message));
         }
-        if old.is_some() && self.key.is_empty() {
+        // Rows that store nothing are all alike, and need no key.
+        if old.is_some() && self.key.is_empty() && !self.stored.is_empty() {
             let message =
                 format!("publisher did not send replica identity column for table {}", self.name);
             return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
@@ -220,7 +231,7 @@ impl Target {
         let is_whole = sent.len() == self.written;
         let fixed: Vec<usize> =
             sent.iter().copied().filter(|at| self.columns[*at].is_fixed).collect();
-        if sent.is_empty() || self.run(local, Shape::Update(sent), old, new).await? {
+        if sent.is_empty() || self.run(local, Shape::Update(sent.clone()), old, new).await? {
             return Ok(true);
         }
         // An identity column may have a new value, which only an INSERT can give it.
@@ -234,13 +245,14 @@ impl Target {
             }
             return Ok(false);
         }
-        if fixed.is_empty() || !self.run(local, Shape::Delete, old, old).await? {
+        if fixed.is_empty() {
             return Ok(false);
         }
         if !is_whole || !self.is_complete {
-            return Err(Report::unsupported(
-                "a replicated change of an identity column in a row that is sent in part",
-            ));
+            return self.run(local, Shape::Replace(sent), old, new).await;
+        }
+        if !self.run(local, Shape::Delete, old, old).await? {
+            return Ok(false);
         }
         self.run(local, Shape::Insert, new, new).await
     }
@@ -270,7 +282,7 @@ impl Target {
     fn parameters(&self, shape: &Shape) -> (Vec<usize>, &[usize]) {
         match shape {
             Shape::Insert => ((0..self.written).collect(), &[]),
-            Shape::Update(sent) => (sent.clone(), &self.key),
+            Shape::Update(sent) | Shape::Replace(sent) => (sent.clone(), &self.key),
             Shape::Delete => (Vec::new(), &self.key),
             Shape::Differs(column) => (vec![*column], &self.key),
         }
@@ -307,7 +319,9 @@ impl Target {
         }
         let operator = if matches!(shape, Shape::Differs(_)) { "<>" } else { "=" };
         for (column, n) in new.iter().map(|at| &columns[*at]).zip(1..) {
-            if column.is_fixed {
+            if matches!(shape, Shape::Replace(_)) {
+                declared[n - 1] = Some(column.ty);
+            } else if column.is_fixed {
                 conditions.push(Expr::column([&column.name]).binary(operator, Expr::parameter(n)));
             } else {
                 assignments.push((column.name.as_str(), Expr::parameter(n)));
@@ -343,7 +357,33 @@ impl Target {
             Shape::Update(_) => Query::update(only.clone(), assignments, condition),
             Shape::Delete => Query::delete(only.clone(), Some(condition)),
             Shape::Differs(_) => select(Expr::number(1), condition),
+            Shape::Replace(sent) => self.replacement(sent, condition),
         };
         (query, declared)
+    }
+
+    /// The statement of [`Shape::Replace`]. The columns that were not sent keep their values.
+    fn replacement(&self, sent: &[usize], condition: Expr) -> Query {
+        let mut delete = Query::delete(self.only.clone(), Some(condition));
+        if let Body::Delete(delete) = &mut delete.body {
+            delete.returning.outputs.push(Expr::star(None).into());
+        }
+        let gone = Cte {
+            alias: Alias { name: Ident::new("gone"), columns: Vec::new() },
+            is_materialized: None,
+            query: Box::new(delete),
+            search: None,
+            cycle: None,
+        };
+        let value = |name: &String| {
+            let at = sent.iter().position(|at| self.columns[*at].name == *name);
+            at.map_or_else(|| Expr::column([name]), |at| Expr::parameter(at + 1))
+        };
+        let row = Select::of(self.stored.iter().map(value))
+            .reading(Source::table(ObjectName::new(["gone"])));
+        let names = self.stored.iter().map(Ident::new).collect();
+        let insert =
+            Query::from(row).inserted(self.only.name.clone(), names, Some(Overriding::System));
+        Query { with: Some(With { is_recursive: false, queries: vec![gone] }), ..insert }
     }
 }

@@ -143,6 +143,32 @@ fn filters_local_columns_and_triggers_act_as_in_postgresql() {
 }
 
 #[test]
+fn a_new_identity_value_keeps_the_columns_that_are_not_sent() {
+    let mut pair = Pair::new(
+        "CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, long text);
+        ALTER TABLE t ALTER long SET STORAGE EXTERNAL",
+    );
+    run(&mut pair.target, "ALTER TABLE t ADD own serial UNIQUE");
+    run(&mut pair.source, "INSERT INTO t (long) VALUES (repeat('x', 9000))");
+    pair.subscribe("p");
+    pair.catch_up();
+    run(&mut pair.source, "UPDATE t SET long = long; UPDATE t SET id = DEFAULT");
+    pair.catch_up();
+    assert_eq!(run(&mut pair.target, "SELECT id, length(long), own FROM t"), "2|9000|1");
+}
+
+#[test]
+fn a_row_without_columns_is_deleted() {
+    let mut pair = Pair::new("CREATE TABLE t (); ALTER TABLE t REPLICA IDENTITY FULL");
+    run(&mut pair.source, "INSERT INTO t SELECT FROM generate_series(1, 3)");
+    pair.subscribe("p");
+    pair.catch_up();
+    run(&mut pair.source, "DELETE FROM t WHERE ctid = (SELECT min(ctid) FROM t)");
+    pair.catch_up();
+    assert_eq!(run(&mut pair.target, "SELECT count(*) FROM t"), "2");
+}
+
+#[test]
 fn a_new_identity_value_beside_a_replica_trigger_is_refused() {
     let mut pair =
         Pair::new("CREATE TABLE t (id int PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY, v int)");
