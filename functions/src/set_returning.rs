@@ -83,6 +83,7 @@ pub(crate) fn record<const N: usize>(
     types: [&str; N],
     values: [Datum; N],
 ) -> Result<Datum, ValueError> {
+    interrupt::ticks(N);
     let columns: Vec<(SqlType, Datum)> = types.into_iter().map(parse_type).zip(values).collect();
     types::value::record_text::anonymous(&columns).map(Datum::Bytea)
 }

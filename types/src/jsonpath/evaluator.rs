@@ -213,6 +213,9 @@ impl<'a> Evaluator<'a> {
         sink: &mut Sink<'_, 'a>,
     ) -> Flow {
         interrupt::tick();
+        if let Cow::Owned(json) = &item {
+            items::count_copy(json);
+        }
         stack::guarded(|| match (steps, sink) {
             ([], Sink::Probe) => Err(Stop::Found),
             ([], Sink::Collect(found)) => {

@@ -19,6 +19,23 @@ use crate::numeric::input::parse_float8;
 /// A part of the document or of its variables, or a computed value.
 pub(super) type Item<'a> = Cow<'a, Json>;
 
+/// An interruption point for an item that is not borrowed. It can be a copy of a large part of the
+/// document, and a path can make one for each of its subscripts.
+pub(super) fn count_copy(json: &Json) {
+    interrupt::tick();
+    match json {
+        Json::Number(text) | Json::String(text) => interrupt::copying(text.len()),
+        Json::Array(elements) => elements.iter().for_each(count_copy),
+        Json::Object(members) => {
+            for (key, value) in members {
+                interrupt::copying(key.len());
+                count_copy(value);
+            }
+        }
+        Json::Null | Json::Bool(_) | Json::Moment(_) => {}
+    }
+}
+
 pub(super) fn number(value: impl Into<Numeric>) -> Item<'static> {
     Cow::Owned(Json::Number(value.into().to_string()))
 }
@@ -49,6 +66,9 @@ pub(super) fn children<'a>(item: &Item<'a>) -> Vec<Item<'a>> {
         }
     };
     interrupt::ticks(all.len());
+    if let Cow::Owned(json) = item {
+        count_copy(json);
+    }
     all
 }
 

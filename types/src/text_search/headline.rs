@@ -190,6 +190,7 @@ impl Text<'_> {
     }
 
     fn hits(&self, span: &Span) -> usize {
+        interrupt::ticks(span.end().saturating_sub(*span.start()));
         self.tokens[span.clone()].iter().filter(|token| token.is_hit()).count()
     }
 
@@ -211,6 +212,7 @@ impl Text<'_> {
     }
 
     fn is_good_end(&self, at: usize) -> bool {
+        interrupt::tick();
         use Kind::{Decimal, Entity, Protocol, Scientific, Signed, Unsigned, Version};
         let token = &self.tokens[at];
         let is_prose = token.is_word()
@@ -313,6 +315,7 @@ impl Text<'_> {
         pieces.sort_by_key(|(_, hits, words)| (Reverse(*hits), *words));
         let mut chosen: Vec<Span> = Vec::new();
         for (piece, ..) in pieces {
+            interrupt::ticks(chosen.len());
             let overlaps =
                 |other: &Span| piece.start() <= other.end() && other.start() <= piece.end();
             if chosen.len() < self.options.fragments_max && !chosen.iter().any(overlaps) {
@@ -354,6 +357,7 @@ impl Text<'_> {
         let (mut out, mut next) = (String::new(), None);
         for span in spans {
             if next.replace(span.end() + 1).is_some_and(|next| next != *span.start()) {
+                interrupt::copying(delimiter.len());
                 out.push_str(delimiter);
             }
             for token in self.tokens[span].iter().filter(|token| !token.kind.is_compound()) {

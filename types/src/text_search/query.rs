@@ -198,6 +198,7 @@ impl Query {
         for item in self.items.iter().rev() {
             match item {
                 Item::Operand(Operand { text, weights, is_prefix }) => {
+                    interrupt::copying(text.len());
                     out.extend(
                         [1, *weights, u8::from(*is_prefix)]
                             .into_iter()

@@ -10,6 +10,7 @@ use common::sqlstate::SqlState;
 use common::tasks::interrupt;
 
 use crate::error::ValueError;
+use crate::size;
 use crate::text_search::query::{Connective, Item, Node, Query};
 
 /// How deep different operators may nest, because the functions here recurse.
@@ -40,7 +41,11 @@ pub fn rewrite(query: &Query, target: &Query, substitute: &Query) -> Result<Quer
     let allowed = (ADDED_ITEMS_MAX / substitute.items.len().max(1)).max(1);
     let mut rewriter = Rewriter { target, replacement, allowed };
     let mut items = Vec::new();
-    rewriter.apply(tree)?.iter().for_each(|tree| tree.write(&mut items));
+    let rewritten = rewriter.apply(tree)?;
+    // The tree borrows its lexemes; the result has a copy of the substitute's for each replacement.
+    let bytes: usize = substitute.operands().map(|(_, operand)| operand.text.len()).sum();
+    let _reserved = size::reserve(bytes.saturating_mul(allowed - rewriter.allowed))?;
+    rewritten.iter().for_each(|tree| tree.write(&mut items));
     Ok(Query { items })
 }
 
@@ -163,6 +168,7 @@ impl<'a> Tree<'a> {
     /// Appends its items in postfix order. A chain nests to the right, around its first two
     /// operands.
     fn write(&self, items: &mut Vec<Item>) {
+        interrupt::tick();
         let (first, others) = self.operands.split_at(self.operands.len().min(2));
         others.iter().chain(first.iter().rev()).for_each(|operand| operand.write(items));
         items.extend(std::iter::repeat_n(self.item.clone(), others.len() + 1));

@@ -4,12 +4,19 @@ use common::array::{Array, DIMENSIONS_MAX, Dimension};
 use common::composites::{Attribute, RowDefinition};
 use common::datum::Datum;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
 
 use crate::error::ValueError;
 use crate::format_settings::FormatSettings;
 use crate::json;
 use crate::value::{record_text, text_input, typmod};
+
+/// Of members with the same key, the last one counts.
+fn last_member<'a>(members: &[(String, &'a str)], name: &str) -> Option<&'a str> {
+    interrupt::ticks(1 + members.len());
+    members.iter().rev().find(|(key, _)| key == name).map(|(_, part)| *part)
+}
 
 /// A part of a document as a value of `ty`: null is NULL, a string is read as a literal of the type
 /// is, an array becomes an array, and anything else is read as it is written. `key` is the member's
@@ -20,6 +27,7 @@ fn value_of(
     base: &Datum,
     settings: &FormatSettings,
 ) -> Result<Datum, ValueError> {
+    interrupt::tick();
     let kind = json::type_of(part);
     if kind == "null" {
         return Ok(Datum::Null);
@@ -125,11 +133,10 @@ pub fn record_of(
     settings: &FormatSettings,
 ) -> Result<Option<Vec<Datum>>, ValueError> {
     let Some(members) = json::members(document)? else { return Ok(None) };
-    let value =
-        |(name, ty): &(&str, SqlType)| match members.iter().rev().find(|(key, _)| key == name) {
-            Some((_, part)) => value_of((name, part), *ty, &Datum::Null, settings),
-            None => Ok(Datum::Null),
-        };
+    let value = |(name, ty): &(&str, SqlType)| match last_member(&members, name) {
+        Some(part) => value_of((name, part), *ty, &Datum::Null, settings),
+        None => Ok(Datum::Null),
+    };
     columns.iter().map(value).collect::<Result<_, _>>().map(Some)
 }
 
@@ -150,12 +157,9 @@ pub fn populate(
         Some(base) => record_text::columns(base)?.into_iter().map(|(_, value)| value).collect(),
         None => Vec::new(),
     };
-    let value = |(at, attribute): (usize, &Attribute)| match members
-        .iter()
-        .rev()
-        .find(|(key, _)| *key == attribute.name)
+    let value = |(at, attribute): (usize, &Attribute)| match last_member(&members, &attribute.name)
     {
-        Some((_, part)) => value_of(
+        Some(part) => value_of(
             (&attribute.name, part),
             attribute.ty,
             before.get(at).unwrap_or(&Datum::Null),

@@ -19,8 +19,8 @@ use datafusion::error::{DataFusionError, Result as DataFusionResult};
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
 use types::error::ValueError;
 use types::format_settings::FormatSettings;
-use types::json;
 use types::value::from_json;
+use types::{json, size};
 
 use crate::context::catalog_of;
 use crate::definition::{Call, Definition, columns_typed, fail};
@@ -299,6 +299,8 @@ fn records(
             _ => wrong(format!("cannot call {function} on a scalar")),
         };
     };
+    // Even an empty object has a value for each column.
+    let _reserved = size::reserve_array(elements.len().saturating_mul(columns.len()), 0)?;
     let mut out = Vec::with_capacity(elements.len());
     for element in elements {
         match from_json::record_of(element, columns, format)? {

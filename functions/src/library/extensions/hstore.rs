@@ -1,5 +1,7 @@
 //! The functions and operators of hstore.
 
+use std::collections::BTreeSet;
+
 use common::array::{Array, Dimension};
 use common::datum::Datum;
 use common::sqlstate::SqlState;
@@ -43,8 +45,8 @@ const STRICT: [(&str, &str, RowFn); 23] = [
         a.text(1).and_then(|key| without(a, |pair| pair.0 == key))
     }),
     ("- delete", "(hstore,text[]) hstore", |a| {
-        let keys: Vec<&str> = a.texts(1)?.flatten().collect();
-        without(a, |pair| keys.contains(&&*pair.0))
+        let keys: BTreeSet<&str> = a.texts(1)?.flatten().collect();
+        without(a, |pair| keys.contains(&*pair.0))
     }),
     ("- delete", "(hstore,hstore) hstore", |a| {
         hstore(a, 1).and_then(|other| without(a, |pair| other.has(pair)))

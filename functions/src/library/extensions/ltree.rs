@@ -2,6 +2,7 @@
 
 use common::datum::Datum;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
 use types::error::ValueError;
 use types::ltree::conditions::Condition;
@@ -157,7 +158,9 @@ fn index(args: &Args<'_>, offset: i32) -> Value {
     let (whole, part, distance) =
         (levels(args, 0)?, levels(args, 1)?, offset.unsigned_abs() as usize);
     let from = if offset < 0 { whole.len().saturating_sub(distance) } else { distance };
-    let found = (from..whole.len()).find(|at| !part.is_empty() && whole[*at..].starts_with(&part));
+    let found = (from..whole.len())
+        .inspect(|_| interrupt::ticks(part.len()))
+        .find(|at| !part.is_empty() && whole[*at..].starts_with(&part));
     Ok(found.map_or(Datum::Int4(-1), number))
 }
 

@@ -35,6 +35,7 @@ fn elements(
     convert: fn(&str) -> Result<Option<String>, ValueError>,
 ) -> Result<Datum, ValueError> {
     let elements = json::array_elements(args.text(0)?, function(args))?;
+    let _reserved = types::size::reserve_array(elements.len(), args.text(0)?.len())?;
     let values =
         elements.into_iter().map(|element| Ok(convert(element)?.map_or(Datum::Null, Datum::Text)));
     values.collect::<Result<common::array::Array, ValueError>>().map(Datum::Array)

@@ -231,7 +231,9 @@ fn bytewise(args: &Args<'_>, holds: fn(Ordering) -> bool) -> Value {
 
 /// A list of texts.
 pub(crate) fn list<T: Into<String>>(texts: impl IntoIterator<Item = T>) -> Datum {
-    Datum::Array(texts.into_iter().map(|t| Datum::Text(t.into())).collect())
+    Datum::Array(
+        texts.into_iter().inspect(|_| interrupt::tick()).map(|t| Datum::Text(t.into())).collect(),
+    )
 }
 
 /// `a || b`, both as text.

@@ -1,7 +1,10 @@
 //! The functions and operators of `tsvector` and `tsquery`.
 
+use std::collections::BTreeSet;
+
 use common::datum::Datum;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use types::error::ValueError;
 use types::text_search::document::{Document, Lexeme, WEIGHTS, weight_of};
 use types::text_search::matching::matches;
@@ -134,7 +137,12 @@ fn edited<'a>(args: &Args<'a>, edit: impl FnMut(Lexeme<'a>) -> Option<Lexeme<'a>
 }
 
 fn without(args: &Args<'_>, texts: &[&str]) -> Value {
-    edited(args, |lexeme| (!texts.contains(&&*lexeme.text)).then_some(lexeme))
+    edited(args, |lexeme| (!is_among(texts, &lexeme)).then_some(lexeme))
+}
+
+fn is_among(texts: &[&str], lexeme: &Lexeme<'_>) -> bool {
+    interrupt::ticks(texts.len());
+    texts.contains(&&*lexeme.text)
 }
 
 fn weight(letter: &str) -> Result<u8, ValueError> {
@@ -150,7 +158,7 @@ fn weight(letter: &str) -> Result<u8, ValueError> {
 fn weighted(args: &Args<'_>, only: Option<&[&str]>) -> Value {
     let weight = weight(args.text(1)?)?;
     edited(args, |mut lexeme| {
-        if only.is_none_or(|texts| texts.contains(&&*lexeme.text)) {
+        if only.is_none_or(|texts| is_among(texts, &lexeme)) {
             lexeme.positions.iter_mut().for_each(|position| position.weight = weight);
         }
         Some(lexeme)
@@ -164,7 +172,7 @@ fn filtered(args: &Args<'_>) -> Value {
             weight,
         )
     });
-    let weights = weights.collect::<Result<Vec<_>, _>>()?;
+    let weights = weights.collect::<Result<BTreeSet<_>, _>>()?;
     edited(args, |mut lexeme| {
         lexeme.positions.retain(|position| weights.contains(&position.weight));
         (!lexeme.positions.is_empty()).then_some(lexeme)
