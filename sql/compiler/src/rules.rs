@@ -2,7 +2,8 @@
 //! rule is then compiled as a statement with that plan in its FROM list, as `old` and `new`.
 //!
 //! So, as in PostgreSQL, an action runs once for all rows, and computes the plan again: a volatile
-//! value such as a serial default differs between the action and the change itself.
+//! value such as a serial default differs between the action and the change itself. Of an UPDATE's
+//! new values, it computes only those that it names.
 
 use std::sync::Arc;
 
@@ -28,6 +29,7 @@ use crate::context::Compiler;
 use crate::context::environment::Environment;
 use crate::context::outer_references::substituted;
 use crate::context::plan::Plan;
+use crate::context::relation::Output;
 use crate::context::scope::{RuleRows, Scope, ScopeTable, Source, row_scope};
 use crate::error::{CompileError, Result};
 
@@ -63,8 +65,7 @@ pub fn checked_action(
 struct Rewriting {
     info: Arc<RelationInfo>,
     change: AccessKind,
-    rows: Source,
-    without_target: Option<Plan>,
+    rows: RuleRows,
     bound: BoundRules,
 }
 
@@ -116,12 +117,10 @@ impl Compiler<'_> {
         }
         let returning = statement.returning().cloned();
         let Some(source) = plan_of(&mut statement) else { return Ok(statement) };
-        let RuleRows { rows, without_target } =
-            self.rule_rows.take().ok_or_else(|| Report::internal("a rule has no rows"))?;
-        let rows = self.with_generated(changed_rows(&info, change, rows, 0), &info)?;
+        let rows = self.rule_rows.take().ok_or_else(|| Report::internal("a rule has no rows"))?;
         let bound =
             BoundRules { relation, change, steps: Vec::new(), counted: None, returned: None };
-        let mut all = Rewriting { info, change, rows, without_target, bound };
+        let mut all = Rewriting { info, change, rows, bound };
         for rule in &rules {
             self.add_actions(&mut all, rule, returning.as_ref())?;
         }
@@ -215,6 +214,37 @@ impl Compiler<'_> {
         Ok(self.in_rule((info.oid, change), rows, compile)?.map(|it| (it, names_rows)))
     }
 
+    /// The rows that an action runs for: those of the change for which its rule's condition holds.
+    fn rows_of_action(
+        &self,
+        of: &RuleRows,
+        (rule, action): (&RuleInfo, &Query),
+        (info, change): (&Arc<RelationInfo>, AccessKind),
+    ) -> Result<Source> {
+        let mut named = columns_of(action, info, &[ItemId::NEW]);
+        if let Some(stored) = &rule.condition {
+            let condition = self.rule_tree(stored, rule, (info, change))?;
+            named.extend(columns_of(&condition, info, &[ItemId::NEW]));
+        }
+        let plan = match &of.outputs {
+            Some(outputs) => self.project(of.plan.clone(), as_named(outputs, info, &named))?.plan,
+            None => of.plan.clone(),
+        };
+        let rows = changed_rows(info, change, self.reopened(&self.finished(plan)), 0);
+        let mut rows = self.with_generated(rows, info)?;
+        let condition = self.rule_condition(rule, (info, change), &rows)?;
+        let names_rows =
+            !row_columns(action, info).is_empty() || matches!(condition, Some((_, true)));
+        if let Some(plan) = of.without_target.clone().filter(|_| !names_rows) {
+            // The item has no columns. It lets an action know that its target is joined.
+            rows = Source { plan, scope: ScopeTable::default().into() };
+        }
+        if let Some((condition, _)) = condition {
+            rows.plan = self.filter(rows.plan, condition)?;
+        }
+        Ok(rows)
+    }
+
     /// Adds the steps of a rule.
     fn add_actions(
         &self,
@@ -222,18 +252,7 @@ impl Compiler<'_> {
         rule: &RuleInfo,
         returning: Option<&BoundReturning>,
     ) -> Result<()> {
-        let Rewriting { info, change, rows, without_target, bound } = all;
-        let (mut rows, mut without_target) = (rows.clone(), without_target.clone());
-        if let Some((condition, is_of_rows)) =
-            self.rule_condition(rule, (&*info, *change), &rows)?
-        {
-            let plain = without_target.filter(|_| !is_of_rows);
-            without_target = plain.map(|plan| self.filter(plan, condition.clone())).transpose()?;
-            rows.plan = self.filter(rows.plan, condition)?;
-        }
-        // An item without columns, so that an action knows that its target is joined.
-        let without_target =
-            without_target.map(|plan| Source { plan, scope: ScopeTable::default().into() });
+        let Rewriting { info, change, rows, bound } = all;
         for action in &rule.actions {
             self.count_action()?;
             let mut query = match action.clone() {
@@ -252,9 +271,8 @@ impl Compiler<'_> {
                 query.clear_returning();
             }
             let compile = || self.query_statement(&query);
-            let plain = without_target.as_ref().filter(|_| row_columns(&query, info).is_empty());
-            let rows = plain.unwrap_or(&rows);
-            let mut step = self.in_rule((info.oid, *change), rows, compile)?;
+            let rows = self.rows_of_action(rows, (rule, &query), (&*info, *change))?;
+            let mut step = self.in_rule((info.oid, *change), &rows, compile)?;
             if let Some(wanted) = returning.filter(|_| step.returning().is_some()) {
                 self.return_through(&mut step, wanted, info)?;
                 bound.returned = Some(bound.steps.len());
@@ -355,13 +373,29 @@ fn change_of(statement: &BoundStatement) -> Option<(Oid, AccessKind)> {
 
 /// The columns of `old` and `new` that a part of a rule names.
 fn row_columns(query: &Query, info: &RelationInfo) -> Vec<i16> {
-    let is_row = |item: ItemId| [ItemId::OLD, ItemId::NEW].contains(&item);
+    columns_of(query, info, &[ItemId::OLD, ItemId::NEW])
+}
+
+/// The same for only some of these rows.
+fn columns_of(query: &Query, info: &RelationInfo, rows: &[ItemId]) -> Vec<i16> {
+    let is_row = |item: ItemId| rows.contains(&item);
     let named = Node::Query(query).expressions().flat_map(|part| match part.kind {
         Kind::Column(column) if is_row(column.item) => vec![column.number],
         Kind::WholeRow(item) if is_row(item) => info.columns.iter().map(|it| it.attnum).collect(),
         _ => Vec::new(),
     });
     named.collect()
+}
+
+/// [`RuleRows::outputs`] with the old value in place of each new one that is not named, so that its
+/// functions do not run. A generated column may need any of them.
+fn as_named(outputs: &[Output], info: &RelationInfo, named: &[i16]) -> Vec<Output> {
+    let is_named = |column: &ColumnInfo| named.contains(&column.attnum);
+    let needs_all = info.columns.iter().any(|it| it.generation.is_some() && is_named(it));
+    let (old, new) = outputs.split_at(info.columns.len());
+    let versions = old.iter().zip(new).zip(&info.columns);
+    let new = versions.map(|((old, new), it)| if needs_all || is_named(it) { new } else { old });
+    old.iter().chain(new).cloned().collect()
 }
 
 fn kind_of(step: &BoundStatement) -> Option<AccessKind> {

@@ -13,6 +13,7 @@ use functions::typed_expr::TypedExpr;
 use tree::{Item, ItemId};
 
 use crate::context::plan::Plan;
+use crate::context::relation::Output;
 use crate::context::system_columns;
 use crate::error::{CompileError, Result};
 
@@ -172,8 +173,10 @@ pub(crate) struct Source {
 /// The rows of a change as its rules see them. Unlike its own plan, they have every joined row, and
 /// are those that the policies show, whether or not these let the change write them.
 pub(crate) struct RuleRows {
-    /// The columns of `old`, and then those of `new`.
-    pub(crate) rows: Plan,
+    pub(crate) plan: Plan,
+    /// The values of `old`, and then those of `new`, over that plan. The plan of an INSERT has the
+    /// columns of `new` itself.
+    pub(crate) outputs: Option<Vec<Output>>,
     /// The rows of FROM and WHERE, if these do not name the target. An action that names neither
     /// `old` nor `new` runs for them.
     pub(crate) without_target: Option<Plan>,

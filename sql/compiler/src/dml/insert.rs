@@ -45,8 +45,8 @@ impl Compiler<'_> {
         let mut returning = self.returning(&insert.returning, &scope, &given, ctes)?;
         let reads = uses.selects();
         if self.has_rules(info.oid, AccessKind::Insert) {
-            let rows = self.reopened(&self.finished(source.clone()));
-            self.rule_rows.replace(Some(RuleRows { rows, without_target: None }));
+            let rows = RuleRows { plan: source.clone(), outputs: None, without_target: None };
+            self.rule_rows.replace(Some(rows));
         }
         let is_written = !self.is_replaced(info.oid, AccessKind::Insert);
         let checked = match is_written {

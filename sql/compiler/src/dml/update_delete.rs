@@ -182,7 +182,6 @@ impl Compiler<'_> {
         if change.kind == ViewChange::Update {
             outputs.extend(outputs_of(&self.new_row(&target, change.assignments, ctes)?.0));
         }
-        let rows = self.reopened(&self.finished(self.project(plan, outputs)?.plan));
 
         let names_target = |filter: &Tree| {
             matches!(filter.kind, Kind::CurrentOf(_))
@@ -191,7 +190,7 @@ impl Compiler<'_> {
         let is_needed = change.filter.is_some_and(names_target)
             || target.view.as_ref().is_some_and(|view| !view.conditions.is_empty());
         let without_target = (!is_needed).then(|| self.other_rows(change, ctes)).transpose()?;
-        self.rule_rows.replace(Some(RuleRows { rows, without_target }));
+        self.rule_rows.replace(Some(RuleRows { plan, outputs: Some(outputs), without_target }));
         Ok(())
     }
 
