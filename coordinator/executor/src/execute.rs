@@ -36,7 +36,7 @@ use crate::read::select;
 use crate::redaction::{assigned_by, redact};
 use crate::result::{Rows, StatementResult};
 use crate::session::SessionState;
-use crate::session::definer::prepare_again;
+use crate::session::definer::{check_job, prepare_again};
 use crate::stale_map::{self, Routed};
 use crate::triggers::Written;
 use crate::usage::sampling::SampledCall;
@@ -69,6 +69,7 @@ pub async fn execute(
     if let Some(denied) = &prepared.denied {
         return Err(Report::clone(denied));
     }
+    check_job(session, &prepared.bound.accesses)?;
     require_own_writes(session, prepared, origin)?;
     cursors::statements::check(session, prepared)?;
     let call = crate::usage::ShapeCall::begin(session, prepared);

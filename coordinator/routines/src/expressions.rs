@@ -15,9 +15,11 @@ use compiler::bound::BoundStatement;
 use datafusion::config::ConfigOptions;
 use executor::read_only::check_in_function;
 use executor::routine_calls::expression::{Expression, session_config};
+use executor::session::definer::{check_job, is_superuser_job};
 use functions::typed_expr::{DecimalForm, TypedExpr};
 use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, Target};
+use schema::job_code::check_condition;
 use syntax::ast::{Body, Kind, Literal};
 use syntax::statement::Statement;
 
@@ -198,6 +200,13 @@ impl Interpreter<'_> {
                 bound
             }
         };
+        if is_superuser_job(self.session) {
+            let (state, query) = (self.session.state(), &bound.prepared.bound);
+            check_job(self.session, &query.accesses)?;
+            if let Some((trigger, authors)) = &self.instance.written_by {
+                check_condition(&state, trigger, authors, query)?;
+            }
+        }
         self.expressions.bound[fragment.id] = Some((self.expressions.generation, bound));
         Ok(())
     }

@@ -66,6 +66,8 @@ pub(crate) struct Instance {
     /// What its fragments stand for, if the server has built it: a trigger's condition, or the
     /// calls of an aggregate.
     pub(super) built: Vec<Expr>,
+    /// Of a trigger's condition: the trigger's name, and [`schema::job_code::authors`].
+    pub(super) written_by: Option<(String, Vec<common::ids::Oid>)>,
     bound: Mutex<Vec<Option<Arc<Bound>>>>,
 }
 
@@ -110,6 +112,7 @@ impl Instance {
             .collect::<Result<_, _>>()?;
         Ok(Self {
             built: Vec::new(),
+            written_by: None,
             name,
             program,
             declared,

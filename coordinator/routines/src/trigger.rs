@@ -19,6 +19,7 @@ use executor::session::definer::AsOwner;
 use executor::triggers::firing::{Firing, FiringStage, Relation, TransitionTables};
 use futures::future::BoxFuture;
 use plpgsql::{Returns, Signature};
+use schema::job_code::authors;
 use syntax::ast::Expr;
 
 use crate::call::on_stack;
@@ -211,6 +212,10 @@ fn ready(
         let program = plpgsql::parse(body, &signature)?;
         let mut instance = Instance::new(&frame, format!("{name}()"), program, &shapes)?;
         instance.built.extend(condition.map(Expr::stored));
+        instance.written_by = condition
+            .map(|_| authors(view.state(), firing.relation.oid, firing.trigger.function))
+            .filter(|authors| !authors.is_empty())
+            .map(|authors| (firing.trigger.name.clone(), authors));
         Ok::<_, Report>(Arc::new(instance))
     };
     let condition = firing.trigger.condition.as_ref();

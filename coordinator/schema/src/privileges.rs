@@ -12,11 +12,12 @@ use std::sync::Arc;
 
 use ::functions::context::SessionSettings;
 use ::functions::effects::has_part;
+use binder::definitions::columns_of;
 use binder::schema::{RowPolicy, RowSecurity};
 use catalog::objects::policies::Policy;
 use catalog::objects::privileges::{Acl, AclItem, Members, ObjectClass, PUBLIC, Privileges};
 use catalog::objects::roles::{BOOTSTRAP, FIRST_USER_OID, MAINTAIN, READ_ALL_DATA, WRITE_ALL_DATA};
-use catalog::objects::{Generated, Table, ViewQuery};
+use catalog::objects::{Generated, RowComputation, Table, ViewQuery};
 use catalog::state::CatalogState;
 use common::definitions::Stored;
 use common::error::Report;
@@ -34,7 +35,6 @@ use crate::routine_signatures;
 use crate::schema_view::query_info;
 use crate::storage_parameters::{Parameter, SPLIT_AT};
 use crate::sync_index::stored_columns;
-use crate::target_table::position;
 
 /// Relations of the system that only superusers read.
 const PRIVATE: [&str; 8] = [
@@ -261,12 +261,35 @@ impl Revoked {
             .map(|(refused, _)| denied("function", refused))
     }
 
-    /// For the checks, generated columns, indexes and domains of the tables that are written.
-    fn refusal_in_tables(&self, state: &CatalogState, accesses: &Accesses) -> Option<Report> {
-        accesses.relations.iter().find_map(|access| {
-            let (computed, of_domains) = computed_by(state, access);
-            self.refusal_in(&computed).or_else(|| of_domains.iter().find_map(|it| self.refusal(it)))
-        })
+    /// For the checks, generated columns and domains of a table that is written.
+    fn refusal_in_rows(
+        &self,
+        table: &Table,
+        assigned: Option<&[i16]>,
+        settings: &SessionSettings,
+    ) -> Option<Report> {
+        let (columns, reader) =
+            (stored_columns(&table.columns), compiler::for_shared_definition(settings));
+        // The write itself reports a definition that cannot be bound.
+        let bind = |stored: &Stored, ty: SqlType| {
+            compiler::bind_stored(stored, &columns, ty, &reader).ok().map(|bound| bound.expr)
+        };
+        let generated =
+            table.visible_columns().filter(|it| it.generated == Some(Generated::Stored));
+        let mut all: Vec<Expr> = generated
+            .filter_map(|it| {
+                bind(it.default.as_ref().filter(|own| is_computed(table, assigned, own))?, it.ty)
+            })
+            .collect();
+        let checks = table.checks.iter().filter(|check| !check.not_enforced);
+        all.extend(checks.filter_map(|check| bind(&check.expression, Scalar::Bool.into())));
+        let mut of_domains = table
+            .visible_columns()
+            .filter(|it| it.domain.is_some() || it.ty.scalar.is_made())
+            .filter(|it| assigned.is_none_or(|assigned| assigned.contains(&it.attnum)))
+            .filter_map(|it| compiler::domain_calls(it.ty, it.domain, &reader).ok())
+            .flat_map(|calls| calls.names);
+        self.refusal_in(&all).or_else(|| of_domains.find_map(|name| self.refusal(&name)))
     }
 
     fn refusal_in<'a>(&self, exprs: impl IntoIterator<Item = &'a Expr>) -> Option<Report> {
@@ -290,11 +313,6 @@ pub fn refused_call<'a>(
     exprs: impl IntoIterator<Item = &'a Expr>,
 ) -> Option<Report> {
     Revoked::of(state, role)?.refusal_in(exprs)
-}
-
-/// The same for what a table computes of the rows that are written to it without a plan.
-pub fn refused_in_tables(state: &CatalogState, role: Oid, accesses: &Accesses) -> Option<Report> {
-    Revoked::of(state, role)?.refusal_in_tables(state, accesses)
 }
 
 /// 42501 for one of the functions, built in or not, that a role may not execute.
@@ -326,10 +344,11 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
     if let Err(refused) = check_calls(state, role, &bound.accesses.in_domains) {
         return Some(refused);
     }
+    if let Some(refused) = refused_in_tables(state, role, &bound.accesses) {
+        return Some(refused);
+    }
     let revoked = Revoked::of(state, role)?;
-    let mut found = revoked
-        .refusal_in(beside_plans(&bound.statement))
-        .or_else(|| revoked.refusal_in_tables(state, &bound.accesses));
+    let mut found = revoked.refusal_in(beside_plans(&bound.statement));
     let mut look = |name: &str| found = found.take().or_else(|| revoked.refusal(name));
     let mut in_plan = |plan: &mut LogicalQuery| {
         plan.query().has_part(|part| {
@@ -351,45 +370,90 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
     found
 }
 
-/// The checks, generated columns and index expressions that a write computes. An UPDATE computes
-/// the last two only if it assigns a column that they read. Beside them are the names of the
-/// functions in the domains of the assigned columns.
-fn computed_by(state: &CatalogState, access: &Access) -> (Vec<Expr>, Vec<String>) {
+/// The tables whose definitions a write computes: the named one, and those that its rows may be in.
+/// Each comes with the attnums that are assigned there, or `None` for an INSERT.
+fn written_by(state: &CatalogState, access: &Access) -> Vec<(Arc<Table>, Option<Vec<i16>>)> {
     let is_insert = access.kind == AccessKind::Insert;
     // A query that locks rows assigns no column.
     let writes = is_insert || (access.kind == AccessKind::Update && !access.columns.is_empty());
-    let Some(table) = state.table(access.relation).filter(|_| writes) else {
-        return (Vec::new(), Vec::new());
+    let Some(table) = state.table(access.relation).filter(|_| writes) else { return Vec::new() };
+    let reaches_children = !is_insert || table.is_declaratively_partitioned();
+    let children = if reaches_children { state.descendants(table.oid) } else { Vec::new() };
+    let with_assigned = |member: Arc<Table>| {
+        let named = access.columns.iter().filter_map(|attnum| table.column(*attnum));
+        let own = named.filter_map(|column| member.column_named(&column.name));
+        let assigned: Option<Vec<i16>> = (!is_insert).then(|| own.map(|it| it.attnum).collect());
+        (member, assigned)
     };
-    let columns = stored_columns(&table.columns);
+    [Arc::clone(&table)].into_iter().chain(children).map(with_assigned).collect()
+}
+
+/// The expressions of a table's indexes, and of the partition keys that its rows must fit.
+fn key_expressions(state: &CatalogState, table: &Table) -> Vec<RowComputation> {
+    let mut all: Vec<RowComputation> =
+        state.indexes_of(table).flat_map(|index| index.computations().cloned()).collect();
+    let mut next = Some(table);
+    while let Some(table) = next {
+        all.extend(table.partition_key.iter().flat_map(|key| key.expressions.iter().cloned()));
+        let parent = table.parents.first().filter(|_| table.partition_bound.is_some());
+        next = parent.and_then(|parent| state.table_ref(*parent));
+    }
+    all
+}
+
+/// 42501 for a function that a role may not execute, in the checks, generated columns, indexes,
+/// partition keys and domains of the tables that are written. An UPDATE computes all but the
+/// checks only if it assigns a column that they read.
+pub fn refused_in_tables(state: &CatalogState, role: Oid, accesses: &Accesses) -> Option<Report> {
+    if state.is_superuser(role) {
+        return None;
+    }
+    let revoked = Revoked::of(state, role);
     let reader = LazyCell::new(|| {
         let types = Arc::clone(state.user_types());
         let routines = Arc::new(routine_signatures::all(state));
-        let settings = SessionSettings { types, routines, ..SessionSettings::default() };
-        compiler::for_shared_definition(&settings)
+        SessionSettings { types, routines, role, ..SessionSettings::default() }.for_definition()
     });
-    // The write itself reports a definition that cannot be bound.
-    let bind = |stored: &Stored, ty: SqlType| {
-        compiler::bind_stored(stored, &columns, ty, &reader).ok().map(|bound| bound.expr)
-    };
-    let generated = table.visible_columns().filter(|it| it.generated == Some(Generated::Stored));
-    let mut all: Vec<Expr> = generated.filter_map(|it| bind(it.default.as_ref()?, it.ty)).collect();
-    for index in state.indexes_of(&table) {
-        all.extend(index.computations().filter_map(|it| bind(&it.definition, it.ty)));
+    // Partitions mostly have the same expressions.
+    let mut passed: Vec<Stored> = Vec::new();
+    for (table, assigned) in accesses.relations.iter().flat_map(|it| written_by(state, it)) {
+        if let Some(revoked) = &revoked
+            && let Some(refused) = revoked.refusal_in_rows(&table, assigned.as_deref(), &reader)
+        {
+            return Some(refused);
+        }
+        for it in key_expressions(state, &table) {
+            // A function that is not inlined is checked when it is called.
+            let has_inlined = !it.calls_routines && !it.definition.named().is_empty();
+            let is_due = (has_inlined || revoked.is_some())
+                && is_computed(&table, assigned.as_deref(), &it.definition);
+            if is_due && !passed.contains(&it.definition) {
+                if let Err(refused) = check_computation(state, &table, &it, &reader) {
+                    return Some(refused);
+                }
+                passed.push(it.definition);
+            }
+        }
     }
-    let is_assigned = |part: &Expr| {
-        let Expr::Column(column) = part else { return false };
-        access.columns.iter().any(|attnum| column.name == position(*attnum).to_string())
-    };
-    all.retain(|expr| is_insert || has_part(expr, is_assigned));
-    let checks = table.checks.iter().filter(|check| !check.not_enforced);
-    all.extend(checks.filter_map(|check| bind(&check.expression, Scalar::Bool.into())));
-    let of_domains = table
-        .visible_columns()
-        .filter(|it| it.domain.is_some() || it.ty.scalar.is_made())
-        .filter(|it| is_insert || access.columns.contains(&it.attnum))
-        .filter_map(|it| compiler::domain_calls(it.ty, it.domain, &reader).ok());
-    (all, of_domains.flat_map(|calls| calls.names).collect())
+    None
+}
+
+/// 42501 for a function of an index or a partition key that the role of `settings` may not execute.
+pub fn check_computation(
+    state: &CatalogState,
+    table: &Table,
+    computation: &RowComputation,
+    settings: &SessionSettings,
+) -> Result<(), Report> {
+    let tree = syntax::ast::Expr::stored(&computation.definition);
+    check_expression(state, &tree, &stored_columns(&table.columns), computation.ty, settings)
+}
+
+/// Whether a write computes an expression over the row again.
+fn is_computed(table: &Table, assigned: Option<&[i16]>, definition: &Stored) -> bool {
+    let Some(assigned) = assigned else { return true };
+    let read = columns_of(definition);
+    assigned.iter().filter_map(|attnum| table.column(*attnum)).any(|it| read.contains(&it.name))
 }
 
 /// The expressions of a statement that may be in none of its plans.

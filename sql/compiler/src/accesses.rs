@@ -27,6 +27,8 @@ pub struct Calls {
     pub routines: BTreeSet<Oid>,
     /// What the compiled expressions call, under the names that plans use.
     pub names: BTreeSet<String>,
+    /// The domains whose checks are computed.
+    pub domains: BTreeSet<Oid>,
 }
 
 impl Calls {
@@ -46,6 +48,7 @@ impl Calls {
     pub(crate) fn add(&mut self, other: &Self) {
         self.routines.extend(&other.routines);
         self.names.extend(other.names.iter().cloned());
+        self.domains.extend(&other.domains);
     }
 }
 

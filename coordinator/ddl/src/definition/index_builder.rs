@@ -136,7 +136,7 @@ impl TableBuilder<'_> {
         };
         let lowers = match draft.clause {
             Some(clause) if method == PartitionMethod::Range => {
-                range_lowers(&key, &clause.columns, &clause.splits, self.settings)?
+                range_lowers(&key, &clause.columns, &clause.splits, self.state, self.settings)?
             }
             _ => hash_lowers(count),
         };

@@ -2,12 +2,14 @@
 
 use bytes::Bytes;
 use catalog::objects::Column;
+use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use partition::hash::{HASH_VALUES, hash_split_points};
 use partition::key::KeySchema;
 use query::row_expression::RowExpression;
+use schema::privileges::check_expression;
 use syntax::ast::Expr;
 
 /// The value of the option `partitions` or `buckets`.
@@ -43,6 +45,7 @@ pub(crate) fn range_lowers(
     key: &KeySchema,
     names: &[String],
     splits: &[Vec<Expr>],
+    state: &CatalogState,
     settings: &SessionSettings,
 ) -> Result<Vec<Bytes>, Report> {
     let mut lowers = vec![Bytes::new()];
@@ -57,6 +60,7 @@ pub(crate) fn range_lowers(
         }
         let mut values = Vec::with_capacity(split.len());
         for (at, (value, column)) in split.iter().zip(&key.columns).enumerate() {
+            check_expression(state, value, &[], column.ty, settings)?;
             let bound = compiler::bind_expression(value, &[], column.ty, settings);
             let computed = bound.map_err(|e| e.report()).and_then(|bound| {
                 RowExpression::compile(&bound.expr, &[], &[], column.ty, settings)?

@@ -261,7 +261,7 @@ impl<'a> TableBuilder<'a> {
                     .iter()
                     .map(|a| draft.columns[schema::target_table::position(*a)].name.clone())
                     .collect();
-                range_lowers(&key, &names, &clause.splits, self.settings)?
+                range_lowers(&key, &names, &clause.splits, self.state, self.settings)?
             }
             _ => hash_lowers(self.wish.partitions.unwrap_or(1)),
         };

@@ -18,16 +18,19 @@ use common::error::{Report, Violation};
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId};
 use common::sqlstate::SqlState;
 use executor::constraints::unique_keys::duplicated;
+use executor::inner_queries::has_row;
 use executor::locks::lock_rows::try_lock_keys;
 use executor::session::SessionState;
-use executor::session::definer::AsOwner;
+use executor::session::definer::{AsOwner, is_superuser_job};
 use rpc::worker_api::{
     FoundRow, GetRequest, LockMode, LockWait, LockedRow, PartitionRef, Precondition, ReadAt,
     ReadContext, WaitLimit,
 };
+use schema::privileges::check_computation;
 use schema::sync_index::SyncIndex;
 use schema::target_table::TargetTable;
 use schema::write_set::{RefusalKind, WriteSet};
+use syntax::ast::{ObjectName, Source};
 use txn::transaction::{Committed, Transaction};
 
 use crate::change::proposal::{
@@ -74,13 +77,18 @@ async fn build_into(
         session.state().index(index).map(|index| Progress::begin(session, &index, command));
     if session.schema_changes.is_some() {
         // A failure ends the transaction, and the index with it.
+        check_functions(session, index).await?;
         own_entries(session, version, index).await?;
         return complete(session, (index, end), None).await.map(drop);
     }
     for _ in 0..ATTEMPTS_MAX {
         let state = session.state();
         let before = partitions(&state, index);
-        let Err(error) = entries(session, version.max(state.version()), index).await else {
+        let made = match check_functions(session, index).await {
+            Ok(()) => entries(session, version.max(state.version()), index).await,
+            refused => refused,
+        };
+        let Err(error) = made else {
             if complete(session, (index, end), Some(&before)).await? {
                 return Ok(());
             }
@@ -103,6 +111,23 @@ async fn build_into(
         return Err(error);
     }
     Err(too_many_attempts())
+}
+
+/// 42501 if the table has rows, and its owner may not execute a function of the index. Workers
+/// check nothing. A job only builds again what has been accepted.
+async fn check_functions(session: &mut SessionState, oid: Oid) -> Result<(), Report> {
+    let state = session.state();
+    let Some(index) = state.index(oid).filter(|_| !is_superuser_job(session)) else {
+        return Ok(());
+    };
+    let Some(table) = state.table(index.table) else { return Ok(()) };
+    let mut reader = session.expression_settings().for_definition();
+    reader.role = state.owner(table.oid);
+    let checked =
+        index.computations().try_for_each(|it| check_computation(&state, &table, it, &reader));
+    let Err(refused) = checked else { return Ok(()) };
+    let rows = Source::only(ObjectName::of_oid(table.oid));
+    if Box::pin(has_row(session, rows, true.into())).await? { Err(refused) } else { Ok(()) }
 }
 
 /// The partitions of an index and of its table. A move, a split and a merge change them.

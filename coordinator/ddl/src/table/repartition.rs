@@ -307,7 +307,7 @@ async fn layout(
         ));
     }
     let lowers = if is_range {
-        range_lowers(&partitioning.key, &names, splits, &context.settings)?
+        range_lowers(&partitioning.key, &names, splits, &context.state, &context.settings)?
     } else {
         hash_lowers(count)
     };

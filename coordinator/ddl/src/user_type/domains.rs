@@ -15,6 +15,7 @@ use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use functions::context::SessionSettings;
 use rpc::worker_api::LockMode;
+use schema::privileges::check_expression;
 use syntax::ast::{Expr, ObjectName, Select, Source, Test, TypeName};
 use syntax::statement::user_type::{DomainChange, VALUE};
 use syntax::table::constraint::{Constraint, ConstraintKind, Key};
@@ -287,6 +288,11 @@ async fn check_rows(
     condition: Expr,
     constraint: Option<&str>,
 ) -> Result<(), Report> {
+    if let Some(domain) = ty.domain() {
+        let (value, reader) =
+            ([(VALUE.to_owned(), domain.base, None)], context.settings.for_definition());
+        check_expression(&context.state, &condition, &value, Scalar::Bool.into(), &reader)?;
+    }
     for (table, attnum) in context.columns_of_domain(ty)? {
         // The column may have been renamed, retyped or dropped during the wait.
         if locked_as(session, table.oid, LockMode::Share).await?.columns != table.columns {
@@ -295,7 +301,8 @@ async fn check_rows(
         let name = table.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
         let values = Select::of([Expr::column([name]).named(VALUE)])
             .reading(Source::only(ObjectName::of_oid(table.oid)));
-        let session = &mut *AsOwner::of(session, table.oid)?;
+        // The table's owner has not chosen the condition, and may be a superuser.
+        let session = &mut *AsOwner::of(session, ty.oid)?;
         if executor::inner_queries::has_row(
             session,
             Source::query(values).named("t"),

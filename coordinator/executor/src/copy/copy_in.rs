@@ -36,7 +36,7 @@ use crate::redaction::redact;
 use crate::routine_calls::expression::Expression;
 use crate::routine_calls::with_calls;
 use crate::session::SessionState;
-use crate::session::definer::AsOwner;
+use crate::session::definer::{AsOwner, check_job};
 use crate::transaction_control::end_implicit;
 use crate::transcoder::Transcoder;
 use crate::triggers::{Event, Written, fire_for_statement, instead_of, of_table, of_view};
@@ -250,6 +250,7 @@ fn check_functions(
     }
     let mut accesses = Accesses::default();
     accesses.of(table.relation.oid, None, AccessKind::Insert);
+    check_job(session, &accesses)?;
     refused_in_tables(&state, session.role(), &accesses).map_or(Ok(()), Err)
 }
 

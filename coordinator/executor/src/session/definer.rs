@@ -22,6 +22,8 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
+use compiler::accesses::Accesses;
+use schema::job_code;
 use schema::routine_signatures::{is_apart, settings};
 use schema::session_roles::{Identity, SessionRoles};
 use schema::settings::Settings;
@@ -158,6 +160,14 @@ impl Drop for AsOwner<'_> {
 /// Whether the session is a job's or a command's, and has not taken on an ordinary role yet.
 pub fn is_superuser_job(session: &SessionState) -> bool {
     session.settings.runs_as_owner() && session.settings.roles().session().is_superuser
+}
+
+/// 42501 if other roles' domains would use the privileges of a job that acts for a superuser.
+pub fn check_job(session: &SessionState, accesses: &Accesses) -> Result<(), Report> {
+    if !is_superuser_job(session) {
+        return Ok(());
+    }
+    job_code::check_domains(&session.state(), accesses, || session.expression_settings())
 }
 
 fn act(session: &mut SessionState, object: Oid, is_restricted: bool) -> Result<Depth, Report> {

@@ -21,9 +21,11 @@ use crate::error::Result;
 impl Compiler<'_> {
     /// Checks what a constant has in it, as reading it does.
     pub(crate) fn check_parts(&self, constant: &Datum, ty: SqlType) -> Result<()> {
+        let mut calls = Calls::default();
         if may_have_parts(ty)
-            && let Some(conditions) = domain_conditions(ty, ty.alias_oid(), &self.settings)?
+            && let Some(conditions) = of_type(ty, ty.alias_oid(), &self.settings, &mut calls)?
         {
+            self.accesses.borrow_mut().in_domains.add(&calls);
             conditions.check_parts(constant, &self.settings)?;
         }
         Ok(())
@@ -107,6 +109,7 @@ fn of_domain(
         (settings.types.domain_chain(ty.oid), LazyCell::new(|| settings.for_definition()));
     let Some(innermost) = chain.last().and_then(|ty| ty.domain()) else { return Ok(None) };
     let (base, mut checks) = (innermost.base, Vec::new());
+    calls.domains.extend(chain.iter().map(|ty| ty.oid));
     for domain in chain.iter().rev().filter_map(|ty| ty.domain()) {
         let mut sorted: Vec<_> = domain.checks.iter().collect();
         sorted.sort_by(|a, b| a.name.cmp(&b.name));

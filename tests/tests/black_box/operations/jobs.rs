@@ -196,6 +196,36 @@ fn a_check_that_a_client_has_compiled_still_changes_a_jobs_role() {
 }
 
 #[test]
+fn domains_and_conditions_of_other_roles_do_not_use_a_jobs_privileges() {
+    let server = Server::new(1);
+    server.run(
+        "CREATE ROLE app; CREATE SEQUENCE private;
+        CREATE DOMAIN counted AS int CHECK (nextval('private') > 0);
+        CREATE DOMAIN past AS timestamptz CHECK (VALUE <= clock_timestamp());
+        ALTER DOMAIN counted OWNER TO app; ALTER DOMAIN past OWNER TO app;
+        CREATE TABLE counts (n counted); CREATE TABLE times (at past);
+        CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+        CREATE TABLE own (n int); CREATE TABLE shared (n int); GRANT ALL ON shared, times TO app;
+        CREATE TRIGGER a BEFORE INSERT ON own FOR EACH ROW
+            WHEN (nextval('private') > 0) EXECUTE FUNCTION pass();
+        SET LOCAL ROLE app;
+        CREATE TRIGGER a BEFORE INSERT ON shared FOR EACH ROW
+            WHEN (nextval('private') > 0) EXECUTE FUNCTION pass();
+        CREATE TRIGGER a BEFORE INSERT ON times FOR EACH ROW
+            WHEN (pg_trigger_depth() = 0 AND NEW.at <= now()) EXECUTE FUNCTION pass()",
+    );
+    let mut command = server.client();
+    run(&mut command, "SET partita.run_as_owner = on");
+    for statement in
+        ["INSERT INTO counts VALUES (1)", "SELECT 1::counted", "INSERT INTO shared VALUES (1)"]
+    {
+        assert_eq!(refusal(&mut command, statement).code, "42501", "{statement}");
+    }
+    assert_eq!(server.run("SELECT is_called FROM private"), "f");
+    run(&mut command, "INSERT INTO own VALUES (1); INSERT INTO times VALUES ('2001-01-01')");
+}
+
+#[test]
 fn a_job_takes_no_connection() {
     let server = Server::new(1);
     server.run("CREATE ROLE app LOGIN");

@@ -9,7 +9,7 @@ use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use query::row_expression::RowExpression;
-use schema::privileges::check_expression;
+use schema::privileges::{check_calls, check_expression};
 use schema::target_table::{check_domain, guard};
 use syntax::ast::{Expr, Literal};
 use syntax::table::create::ColumnDefinition;
@@ -122,6 +122,8 @@ fn filling(session: &SessionState, column: &Column) -> Result<Filling, Report> {
     }
     let settings = session.expression_settings();
     let guard = guard(column.ty, column.domain, &settings)?;
+    let calls = compiler::domain_calls(column.ty, column.domain, &settings);
+    check_calls(&session.state(), session.role(), &calls.map_err(|error| error.report())?)?;
     // Only a statement can run user-defined functions.
     let calls_routines = guard.as_ref().is_some_and(|guard| guard.calls_routines());
     let of_domain = || session.view().domain_default(column.domain?);

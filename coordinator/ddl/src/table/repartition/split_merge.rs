@@ -52,7 +52,8 @@ pub(crate) async fn execute(
     let column_name =
         |attnum: &i16| table.column(*attnum).map(|column| column.name.clone()).unwrap_or_default();
     let names: Vec<String> = partitioning.key_columns.iter().map(column_name).collect();
-    let keys = range_lowers(&partitioning.key, &names, bounds, &context.settings)?.split_off(1);
+    let keys = range_lowers(&partitioning.key, &names, bounds, &context.state, &context.settings)?
+        .split_off(1);
     let is_bound =
         |key: &_| map.partitions.binary_search_by(|partition| partition.lower.cmp(key)).is_ok();
     if let Some((values, _)) = bounds.iter().zip(&keys).find(|(_, key)| !splits && !is_bound(key)) {

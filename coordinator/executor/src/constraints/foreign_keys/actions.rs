@@ -12,10 +12,12 @@ use bytes::Bytes;
 use catalog::objects::{ReferentialAction, Table};
 use common::datum::{Datum, are_identical};
 use common::error::{Report, SqlError};
+use compiler::accesses::Accesses;
 use query::row_expression::RowExpression;
 use rpc::worker_api::{FoundRow, LockMode};
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::concurrent_change;
+use schema::privileges::check_expression;
 use schema::target_table::TargetTable;
 use schema::target_tree::{Member, TargetTree};
 use syntax::ast::{Expr, Kind, ObjectName, Query, RelationName};
@@ -60,10 +62,15 @@ pub(super) async fn carry_out(
     if let Some(round) = rounds.last_mut() {
         round.actions.extend(keys.iter().chain([key]).map(done));
     }
+    let deletes = *action == ReferentialAction::Cascade && new.is_none();
+    if !deletes && definer::is_superuser_job(session) {
+        let mut written = Accesses::default();
+        written.of(declaring.table.oid, None, AccessKind::Insert);
+        definer::check_job(session, &written)?;
+    }
     let outer = std::mem::take(&mut session.statement.assigned);
     let runs_code =
         |member: &Member| member.target.calls_routines || !member.target.table.triggers.is_empty();
-    let deletes = *action == ReferentialAction::Cascade && new.is_none();
     let has_rules = has_rules(session, &declaring.table, deletes);
     let runs_code = has_rules
         || *action == ReferentialAction::SetDefault
@@ -403,8 +410,9 @@ fn default_of(
     let shown = shown.find(|shown| shown.attnum == column.attnum);
     let Some(stored) = shown.and_then(|shown| shown.default.as_ref()) else { return Ok(None) };
     let settings = session.expression_settings();
-    let bound = compiler::bind_stored(stored, &[], column.ty, &settings.for_definition())
-        .map_err(|e| e.report())?;
+    let reader = settings.for_definition();
+    check_expression(&session.state(), &Expr::stored(stored), &[], column.ty, &reader)?;
+    let bound = compiler::bind_stored(stored, &[], column.ty, &reader).map_err(|e| e.report())?;
     let lookup = session.catalog_lookup(&session.view());
     RowExpression::compile_here(&bound.expr, &[], &[], column.ty, &settings, lookup).map(Some)
 }
