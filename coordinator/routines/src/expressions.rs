@@ -19,7 +19,7 @@ use executor::session::definer::{check_job, is_superuser_job};
 use functions::typed_expr::{DecimalForm, TypedExpr};
 use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, Target};
-use schema::job_code::check_condition;
+use schema::privileges::job_code::check_condition;
 use syntax::ast::{Body, Kind, Literal};
 use syntax::statement::Statement;
 

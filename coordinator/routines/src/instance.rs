@@ -66,7 +66,7 @@ pub(crate) struct Instance {
     /// What its fragments stand for, if the server has built it: a trigger's condition, or the
     /// calls of an aggregate.
     pub(super) built: Vec<Expr>,
-    /// Of a trigger's condition: the trigger's name, and [`schema::job_code::authors`].
+    /// Of a trigger's condition: the trigger's name, and the roles that may have written it.
     pub(super) written_by: Option<(String, Vec<common::ids::Oid>)>,
     bound: Mutex<Vec<Option<Arc<Bound>>>>,
 }

@@ -19,7 +19,7 @@ use executor::session::definer::AsOwner;
 use executor::triggers::firing::{Firing, FiringStage, Relation, TransitionTables};
 use futures::future::BoxFuture;
 use plpgsql::{Returns, Signature};
-use schema::job_code::authors;
+use schema::privileges::job_code::authors;
 use syntax::ast::Expr;
 
 use crate::call::on_stack;

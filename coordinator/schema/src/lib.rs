@@ -12,7 +12,7 @@
 //! - [`counterparts`]: when a constraint or an index of a partition is the same as its table's.
 //! - The change stream: [`capture`] (what a table's writers note, and what publications demand of
 //!   them) and [`notes`] (the format).
-//! - Access control: [`privileges`], [`job_code`], [`session_roles`] and [`passwords`].
+//! - Access control: [`privileges`], [`session_roles`] and [`passwords`].
 //! - Configuration: [`settings`] (PostgreSQL's GUCs) and [`isolation`] (transaction modes).
 //! - Objects: [`built_in`] (PostgreSQL's types, functions and system relations),
 //!   [`routine_signatures`] and [`names`].
@@ -35,7 +35,6 @@ pub mod capture;
 pub mod counterparts;
 pub mod foreign_keys;
 pub mod isolation;
-pub mod job_code;
 pub mod mirror;
 pub mod names;
 pub mod not_null;

@@ -23,7 +23,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use compiler::accesses::Accesses;
-use schema::job_code;
+use schema::privileges::job_code;
 use schema::routine_signatures::{is_apart, settings};
 use schema::session_roles::{Identity, SessionRoles};
 use schema::settings::Settings;

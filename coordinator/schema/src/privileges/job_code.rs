@@ -22,7 +22,7 @@ use functions::evaluation::live_settings::is_live;
 use functions::routines::as_call;
 use syntax::statement::user_type::VALUE;
 
-use crate::privileges::{check_calls, check_routine, refused_function};
+use super::{check_calls, check_routine, refused_function};
 
 /// The volatile and the `pg_` functions that do the same for every role. The domains that an
 /// expression casts to are checked by themselves.
