@@ -3,6 +3,9 @@
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 
+/// How much of a wrong text is quoted, since a message is copied many times on its way.
+const QUOTED_BYTES_MAX: usize = 1 << 20;
+
 /// A value that is refused. The message is PostgreSQL's; few callers look further than that, so the
 /// enum has a variant for each code family and carries the words.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,7 +24,12 @@ pub enum ValueError {
 impl ValueError {
     /// 22P02 for a type by its SQL name.
     pub fn syntax(type_name: impl Into<String>, text: impl Into<String>) -> Self {
-        Self::InvalidSyntax { type_name: type_name.into(), text: text.into(), detail: None }
+        let mut text: String = text.into();
+        if text.len() > QUOTED_BYTES_MAX {
+            let end = (0..=QUOTED_BYTES_MAX).rev().find(|at| text.is_char_boundary(*at));
+            text = format!("{}...", &text[..end.unwrap_or(0)]);
+        }
+        Self::InvalidSyntax { type_name: type_name.into(), text, detail: None }
     }
 
     /// An error with a code and a message.

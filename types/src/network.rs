@@ -369,7 +369,7 @@ pub fn parse_macaddr(text: &str) -> Result<[u8; 6], ValueError> {
     let trimmed = text.trim();
     let separator = trimmed.chars().find(|c| !c.is_ascii_hexdigit());
     let parts: Vec<&str> = match separator {
-        Some(c @ (':' | '-' | '.')) => trimmed.split(c).collect(),
+        Some(c @ (':' | '-' | '.')) => trimmed.splitn(7, c).collect(),
         Some(_) => return Err(wrong()),
         None => vec![trimmed],
     };

@@ -7,6 +7,7 @@ use common::types::Scalar;
 use plpgsql::conditions;
 use plpgsql::tree::{Fragment, Level, Raise, RaiseOption, Raised};
 use schema::settings;
+use types::size;
 use types::system::object_names;
 use types::value::text_output;
 
@@ -14,6 +15,9 @@ use crate::interpreter::Interpreter;
 
 /// Notices that wait for the end of a statement.
 const NOTICES_MAX: usize = 100_000;
+/// A longer message needs room for the copies that are made of it on its way to the client.
+const LONG_MESSAGE_BYTES: usize = 1 << 20;
+const MESSAGE_COPIES: usize = 8;
 
 impl Interpreter<'_> {
     pub(super) async fn raise(&mut self, raise: &Raise) -> Result<(), Report> {
@@ -116,10 +120,17 @@ impl Interpreter<'_> {
             } else if let Some(argument) = arguments.next() {
                 match self.evaluate(argument, None).await? {
                     (Datum::Null, _) => out.push_str("<NULL>"),
-                    (value, ty) => out
-                        .push_str(&object_names::with(self.session.object_names(&[ty]), || {
+                    (value, ty) => {
+                        let text = object_names::with(self.session.object_names(&[ty]), || {
                             text_output::to_text(&value, ty, self.session.settings.format())
-                        })),
+                        });
+                        let length = out.len() + text.len();
+                        if length > LONG_MESSAGE_BYTES {
+                            drop(size::reserve_memory(length.saturating_mul(MESSAGE_COPIES))?);
+                        }
+                        drop(size::reserve_more(out.len(), text.len())?);
+                        out.push_str(&text);
+                    }
                 }
             }
         }

@@ -4,6 +4,7 @@ use catalog::state::CatalogState;
 use common::collations::Collation;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use syntax::ast::ObjectName;
 use types::text::quoting::quote_ident;
 
@@ -27,9 +28,11 @@ pub fn qualified(schema: &str, name: &str) -> String {
 /// The parts of a dotted name: quoted ones as they are, others in lower case.
 pub fn split(text: &str) -> Result<Vec<String>, Report> {
     let invalid = || Report::new(SqlState::INVALID_NAME, "invalid name syntax");
+    let _reserved = types::size::reserve_array(text.matches('.').count(), text.len())?;
     let mut parts = Vec::new();
     let mut rest = text.trim();
     loop {
+        interrupt::tick();
         let mut part = String::new();
         if let Some(mut quoted) = rest.strip_prefix('"') {
             loop {

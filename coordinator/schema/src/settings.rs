@@ -48,6 +48,11 @@ use self::values::{check, fixed, general, without_unit};
 use crate::isolation::Modes;
 use crate::session_roles::{Identity, SessionRoles};
 
+/// A longer value of a built-in setting needs room for what is derived from it, such as the names
+/// of a list: so much for each of its bytes.
+const LONG_VALUE_BYTES: usize = 1 << 10;
+const DERIVED_BYTES: usize = 128;
+
 /// A session's settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -530,6 +535,9 @@ impl Settings {
                 Err(fixed(known))
             };
         }
+        let _reserved = (value.len() > LONG_VALUE_BYTES)
+            .then(|| types::size::reserve_memory(value.len().saturating_mul(DERIVED_BYTES)))
+            .transpose()?;
         let value = check(known, &name.to_ascii_lowercase(), value, &self.format)?;
         self.refresh(known.name, &value)?;
         Arc::make_mut(&mut self.values).insert(known.name.to_owned(), value);

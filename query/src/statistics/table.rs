@@ -7,7 +7,7 @@ use bytes::Bytes;
 use catalog::objects::{Column, Table};
 use common::columns::array_from;
 use common::datum::Datum;
-use common::row::{RowError, RowReader, width_of};
+use common::row::{RowError, RowReader, encode_row, width_of};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ColumnStatistics;
@@ -19,6 +19,8 @@ const MATERIAL_FACTOR: f64 = 1.2;
 const FEW_ROWS: f64 = 8.0;
 /// The values in a table with fewer rows do not matter to a plan.
 const SMALL_ROWS: f64 = 100.0;
+/// A column has no statistics if each old row would take a longer copy of its default.
+const DEFAULT_BYTES_MAX: usize = 1_024;
 
 /// Columns are named by their position in the stored row. The sample or the columns may be absent
 /// although there are rows: while a large table is being sampled, if no row is committed yet, or if
@@ -64,11 +66,13 @@ impl TableStatistics {
             return all;
         }
         for column in &table.columns {
+            let is_described = !column.dropped && !has_long_default(column);
+            let missing = if is_described { &column.missing } else { &Datum::Null };
             let values: Result<Vec<_>, RowError> =
-                readers.iter_mut().map(|readers| next_value(readers, column)).collect();
+                readers.iter_mut().map(|readers| next_value(readers, column, missing)).collect();
             // A column that was added by a transaction which has rolled back may not fit the rows.
             let Ok(values) = values else { break };
-            let values = Some(values).filter(|_| !column.dropped);
+            let values = Some(values).filter(|_| is_described);
             all.sample.push(values.as_ref().and_then(|values| {
                 array_from(column.ty, values.iter().take(KEPT_ROWS).map(|(value, _)| value)).ok()
             }));
@@ -120,17 +124,29 @@ pub(super) fn reads_alike(left: &Column, right: &Column) -> bool {
         && left.missing.sql_cmp(&right.missing).is_eq()
 }
 
+fn has_long_default(column: &Column) -> bool {
+    let elements = match &column.missing {
+        Datum::Null => return false,
+        Datum::Array(elements) => size_of_val::<[Datum]>(elements),
+        _ => 0,
+    };
+    let mut row = Vec::new();
+    encode_row(&[column.ty], std::slice::from_ref(&column.missing), &mut row).is_ok()
+        && row.len() + elements > DEFAULT_BYTES_MAX
+}
+
 /// With its stored bytes. Both readers are at the same column of one row.
 fn next_value(
     (values, sizes): &mut (RowReader<'_>, RowReader<'_>),
     column: &Column,
+    missing: &Datum,
 ) -> Result<(Datum, usize), RowError> {
     let width = width_of(column.ty);
     let bytes =
         sizes.next_bytes(width)?.flatten().map_or(width.map_or(0, usize::from), <[u8]>::len);
     let value = match values.next_field(column.ty)? {
         Some(field) if !column.dropped => field.to_datum(column.ty)?,
-        _ => column.missing.clone(),
+        _ => missing.clone(),
     };
     Ok((value, bytes))
 }

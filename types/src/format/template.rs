@@ -6,6 +6,10 @@
 
 use std::rc::Rc;
 
+use common::tasks::interrupt;
+
+use crate::size;
+
 /// A key word of a template.
 #[derive(Debug)]
 pub(crate) struct Keyword<K: 'static> {
@@ -68,6 +72,7 @@ pub(crate) fn parse<K>(
     let mut nodes = Vec::new();
     let mut rest = template;
     while !rest.is_empty() {
+        interrupt::tick();
         let mut modifiers = Modifiers::default();
         if kind == Kind::Dates {
             // A prefix without a key word is dropped.
@@ -151,6 +156,10 @@ pub(crate) struct TemplateCache<T>(Vec<(String, Rc<T>)>);
 
 impl<T> TemplateCache<T> {
     const TEMPLATES_MAX: usize = 20;
+    /// A longer template is not kept.
+    const KEPT_BYTES_MAX: usize = 4 << 10;
+    /// What parsing takes for each byte of a template.
+    const PARSED_BYTES: usize = 48;
 
     pub(crate) const fn new() -> Self {
         Self(Vec::new())
@@ -162,6 +171,11 @@ impl<T> TemplateCache<T> {
         template: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Result<Rc<T>, E> {
+        if template.len() > Self::KEPT_BYTES_MAX {
+            let bytes = template.len().saturating_mul(Self::PARSED_BYTES);
+            let _reserved = size::granted(size::reserve_memory(bytes));
+            return parse(template).map(Rc::new);
+        }
         if let Some(at) = self.0.iter().position(|(text, _)| text == template) {
             self.0[..=at].rotate_right(1);
         } else {

@@ -97,6 +97,7 @@ impl Rules {
     pub fn title(&self, text: &str) -> String {
         let mapper = TitlecaseMapper::new();
         let title = |word| {
+            common::tasks::interrupt::tick();
             mapper.titlecase_segment_to_string(word, &self.locale.id, TitlecaseOptions::default())
         };
         text.split_word_bounds().map(title).collect::<Vec<Cow<'_, str>>>().concat()

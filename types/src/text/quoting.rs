@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 
 use crate::error::ValueError;
 use crate::text::keywords::keywords;
@@ -52,10 +53,12 @@ pub fn parse_ident(text: &str, strict: bool) -> Result<Vec<String>, ValueError> 
         detail: detail.map(str::to_owned),
         hint: None,
     };
+    let _reserved = crate::size::reserve_array(text.matches('.').count(), text.len())?;
     let mut parts = Vec::new();
     let mut rest = text.trim_start_matches(is_whitespace);
     let mut after_dot = false;
     loop {
+        interrupt::tick();
         if let Some(quoted) = rest.strip_prefix('"') {
             let (name, after) = quoted_part(quoted)
                 .ok_or_else(|| refused(Some("String has unclosed double quotes.")))?;

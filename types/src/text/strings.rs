@@ -234,7 +234,7 @@ pub fn replace(text: &str, from: &str, to: &str) -> Result<String, ValueError> {
 
 /// Characters of `from` replaced by those at the same positions of `to`; those without one vanish.
 pub fn translate(text: &str, from: &str, to: &str) -> String {
-    let to: Vec<char> = to.chars().collect();
+    let to: Vec<char> = to.chars().take(from.len()).collect();
     let changed = |c: char| match from.chars().position(|f| f == c) {
         Some(at) => to.get(at).copied(),
         None => Some(c),

@@ -354,7 +354,11 @@ impl Text<'_> {
     fn written(&self, mut spans: Vec<Span>) -> String {
         let Options { start, stop, delimiter, highlights_all, .. } = self.options;
         spans.sort_by_key(|span| *span.start());
-        let (mut out, mut next) = (String::new(), None);
+        let of_span = |span: &Span| self.hits(span) * (start.len() + stop.len());
+        let gaps = spans.len().saturating_sub(1) * delimiter.len();
+        let added = spans.iter().map(of_span).fold(gaps, usize::saturating_add);
+        let _reserved = crate::size::granted(crate::size::reserve(added));
+        let (mut out, mut next) = (String::with_capacity(added), None);
         for span in spans {
             if next.replace(span.end() + 1).is_some_and(|next| next != *span.start()) {
                 interrupt::copying(delimiter.len());

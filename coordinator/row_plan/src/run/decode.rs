@@ -63,7 +63,13 @@ fn row_columns(
             Arc::new(Schema::new(fields)),
             hits.len(),
         );
-        hits.iter().try_for_each(|hit| builder.append(&hit.value))?;
+        // A row that is older than a column takes a copy of its default.
+        let defaults = positions.iter().filter_map(|at| read.missing.get(*at));
+        let padding: usize = defaults.map(types::size::content_bytes).sum();
+        for hit in hits {
+            common::tasks::interrupt::copying(padding);
+            builder.append(&hit.value)?;
+        }
         columns.extend(stored.iter().copied().zip(builder.finish()?.into_parts().1));
     }
     if read.gives.contains(&item.key_slot()) {
