@@ -6,6 +6,7 @@
 pub mod call_frame;
 pub mod call_stack;
 pub mod definer;
+pub mod job_code;
 pub mod prepared_statements;
 mod roles;
 mod settings;

@@ -16,10 +16,10 @@ use datafusion::config::ConfigOptions;
 use executor::read_only::check_in_function;
 use executor::routine_calls::expression::{Expression, session_config};
 use executor::session::definer::{check_job, is_superuser_job};
+use executor::session::job_code::check_condition;
 use functions::typed_expr::{DecimalForm, TypedExpr};
 use futures::future::BoxFuture;
 use plpgsql::tree::{Fragment, Target};
-use schema::privileges::job_code::check_condition;
 use syntax::ast::{Body, Kind, Literal};
 use syntax::statement::Statement;
 

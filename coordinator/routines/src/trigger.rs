@@ -16,10 +16,10 @@ use executor::read::local_rows::source_of;
 use executor::session::SessionState;
 use executor::session::call_frame::CallFrame;
 use executor::session::definer::AsOwner;
+use executor::session::job_code::authors;
 use executor::triggers::firing::{Firing, FiringStage, Relation, TransitionTables};
 use futures::future::BoxFuture;
 use plpgsql::{Returns, Signature};
-use schema::privileges::job_code::authors;
 use syntax::ast::Expr;
 
 use crate::call::on_stack;

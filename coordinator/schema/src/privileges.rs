@@ -7,8 +7,6 @@
 //! checked again when they run ([`check_routine`]): casts, domains and defaults call some without
 //! naming them.
 
-pub mod job_code;
-
 use std::cell::LazyCell;
 use std::sync::Arc;
 

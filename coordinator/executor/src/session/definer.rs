@@ -23,7 +23,6 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use compiler::accesses::Accesses;
-use schema::privileges::job_code;
 use schema::routine_signatures::{is_apart, settings};
 use schema::session_roles::{Identity, SessionRoles};
 use schema::settings::Settings;
@@ -31,8 +30,8 @@ use schema::settings::scope::SettingsScope;
 use syntax::parse::ParsedStatement;
 
 use crate::prepared::Prepared;
-use crate::session::SessionState;
 use crate::session::call_stack::Depth;
+use crate::session::{SessionState, job_code};
 
 /// A context that the session is in.
 pub struct Entered {

@@ -20,9 +20,8 @@ use functions::context::SessionSettings;
 use functions::effects::has_part;
 use functions::evaluation::live_settings::is_live;
 use functions::routines::as_call;
+use schema::privileges::{check_calls, check_routine, refused_function};
 use syntax::statement::user_type::VALUE;
-
-use super::{check_calls, check_routine, refused_function};
 
 /// The volatile and the `pg_` functions that do the same for every role. The domains that an
 /// expression casts to are checked by themselves.
@@ -78,7 +77,7 @@ fn refusal(function: &str, place: &str) -> Report {
 
 /// 42501 if a statement of a superuser's job casts to, or writes a column of, another role's domain
 /// whose check would use that superuser's privileges.
-pub fn check_domains(
+pub(super) fn check_domains(
     state: &CatalogState,
     accesses: &Accesses,
     settings: impl FnOnce() -> SessionSettings,
