@@ -30,7 +30,7 @@ use crate::dependency::constant_dependents::described;
 use crate::dependency::routine_dependents::Removals;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{describe_relation, routine_signature};
-use crate::routine::routines::without_callers;
+use crate::routine::callers::without_callers;
 use crate::routine::standard_body;
 
 /// Drops the routines that have lost something since `before`, and lets the others follow renames;

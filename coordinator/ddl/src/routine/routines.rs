@@ -32,16 +32,14 @@ use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::temporary_schema::prepare_temporary_schema;
 use crate::change::transaction::end_alone;
-use crate::dependency::routine_dependents::{
-    CalledObject, Removals, objects_built_on, triggers_calling,
-};
 use crate::expression::stored_expression::with_oids;
 use crate::lookup::built_in_objects;
 use crate::lookup::context::DdlContext;
-use crate::lookup::descriptions::{qualified_name, routine_signature};
+use crate::lookup::descriptions::routine_signature;
 use crate::lookup::signatures::{find_routine, routine_type};
 use crate::permissions::privileges::must_own;
 use crate::permissions::statement_checks;
+use crate::routine::callers::without_callers;
 use crate::routine::{aggregates, casts, operators, parameters, standard_body};
 
 /// Runs one of these.
@@ -210,43 +208,6 @@ fn dropped(
         }
     }
     Ok(changes)
-}
-
-/// What is made of a function, or calls it, goes with it.
-pub(crate) fn without_callers(
-    session: &mut SessionState,
-    context: &DdlContext,
-    routine: &Routine,
-    cascade: bool,
-) -> Result<Vec<Change>, Report> {
-    let schema = context.state.schema(routine.schema);
-    let name = schema.map_or_else(
-        || routine.name.clone(),
-        |schema| qualified_name(context, schema, &routine.name),
-    );
-    let described = format!("function {name}({})", routine.input_names().join(","));
-    let mut gone = Removals::default();
-    for (oid, name, changes) in objects_built_on(context, routine.oid) {
-        gone.add(oid, name, &described, changes);
-    }
-    for operator in context
-        .state
-        .operators()
-        .filter(|operator| operator.function.as_ref().is_some_and(|f| f.oid == routine.oid))
-    {
-        gone.add_callers(context, &operators::called(context, operator), Some(operator.oid))?;
-    }
-    for (table, trigger, name) in triggers_calling(context, routine.oid) {
-        gone.add_trigger(
-            &table,
-            trigger,
-            format!("trigger {name} on table {}", table.name),
-            &described,
-        );
-    }
-    let called = CalledObject { oid: routine.oid, described: described.clone() };
-    gone.add_callers(context, &called, None)?;
-    gone.decided(session, &described, cascade)
 }
 
 /// What IF EXISTS says of a routine that is not there: its types as they are written, those of the
