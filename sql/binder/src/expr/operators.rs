@@ -9,7 +9,7 @@ use common::types::{Scalar, SqlType};
 use functions::error::FunctionError;
 use functions::resolve;
 use functions::resolve::routines::choose_operator;
-use functions::routines::Callee;
+use functions::routines::{Callee, Routine, RoutineType};
 use syntax::ast::{self, OperatorName, Pattern};
 use tree::keywords::Test;
 use tree::{Call, Case, Expr, Function, Kind, Node, Operator, UserFunction};
@@ -70,6 +70,12 @@ impl Binder<'_> {
         let other_schema =
             schema.filter(|it| *it != "pg_catalog" && !is_of_extension_in(it, symbol, settings));
         let candidates = settings.routines.operators(&settings.search_path, schema, symbol);
+        // Overload resolution sees only base types, so it would prefer their built-in operator.
+        if let Some(found) = candidates.iter().find(|it| is_of_domains(&it.signature, types))
+            && !self.is_own
+        {
+            return Ok(Some(Arc::clone(found)));
+        }
         let found = choose_operator(&self.cx(), &candidates, other_schema.is_none(), types)
             .map_err(|_| FunctionError::AmbiguousOperator(shown(name, types)))?;
         let (None, Some(schema)) = (&found, other_schema) else { return Ok(found) };
@@ -302,4 +308,17 @@ fn shown(name: &OperatorName, types: &[SqlType]) -> String {
             format!("{name} {}", operands.iter().map(|ty| ty.plain_name()).collect::<String>())
         }
     }
+}
+
+/// Whether an operator is declared for exactly these types, and a domain is among them. An operand
+/// without a type is taken to have that of the other.
+fn is_of_domains(operator: &Routine, types: &[SqlType]) -> bool {
+    let is_known = |ty: &&SqlType| ty.scalar != Scalar::Unknown;
+    let Some(domain) = types.iter().find(|ty| ty.alias.is_some()) else { return false };
+    let given = types.iter().map(|ty| Some(ty).filter(is_known).unwrap_or(domain).oid());
+    let declared = operator.parameters.iter().map(|parameter| match parameter.ty {
+        RoutineType::Value(ty) => Some(ty.oid()),
+        RoutineType::Polymorphic(_) => None,
+    });
+    declared.eq(given.map(Some))
 }
