@@ -163,12 +163,17 @@ impl Client {
             PgWireFrontendMessage::Parse(parse) => {
                 let (guard, version) =
                     (self.guard(), self.session.coordinator.cache.current().version());
-                match guard.compute(|| self.parse(&parse)) {
+                let parsed = match guard.compute(|| self.parse(&parse)) {
                     Err(failure) if self.has_caught_up(&failure, version).await => {
-                        guard.compute(|| self.parse(&parse))?
+                        guard.compute(|| self.parse(&parse))
                     }
-                    parsed => parsed?,
+                    parsed => parsed,
+                };
+                // A later Bind must not run the previous unnamed statement in its place.
+                if parsed.is_err() && parse.name.as_deref().unwrap_or_default().is_empty() {
+                    self.session.prepared.remove("");
                 }
+                parsed?;
             }
 
             PgWireFrontendMessage::Close(close) => {

@@ -333,6 +333,7 @@ fn conversations_are_as_with_postgresql() {
         ("SQL_ASCII", invalid_text()),
         ("UTF8", reported_settings()),
         ("UTF8", portals::transactions()),
+        ("UTF8", portals::failed_parse()),
         ("UTF8", portals::savepoints()),
         ("UTF8", portals::snapshots()),
         ("UTF8", portals::row_limits()),

@@ -41,6 +41,20 @@ pub(super) fn transactions() -> Vec<Turn> {
     turns
 }
 
+/// A Parse that fails leaves no unnamed statement, so the previous one does not run again.
+pub(super) fn failed_parse() -> Vec<Turn> {
+    let run_unnamed = || [message(b'B', &[0; 8]), execute("", 0)].concat();
+    vec![
+        query("CREATE TABLE parsed (id int)"),
+        [unsynced("", "INSERT INTO parsed VALUES (1)"), execute("", 0)].concat(),
+        [message(b'P', b"named\0SELECT 1 FROM missing\0\0\0"), message(b'S', b"")].concat(),
+        run_unnamed(),
+        bind("", "SELECT 1 FROM missing"),
+        run_unnamed(),
+        query("SELECT count(*) FROM parsed"),
+    ]
+}
+
 pub(super) fn savepoints() -> Vec<Turn> {
     vec![
         query("BEGIN"),
