@@ -34,7 +34,7 @@ mod mirror;
 mod named_not_null;
 mod only;
 mod partition_bounds;
-mod partitions;
+pub(crate) mod partitions;
 pub(crate) mod repartition;
 pub(crate) mod rewrite;
 pub(crate) mod storage_hints;

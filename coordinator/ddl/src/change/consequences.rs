@@ -3,12 +3,14 @@
 //!
 //! - A sequence that is changed or dropped is locked against its users.
 //! - The key of a composite value has each of its attributes. So a table is rewritten if a type in
-//!   its storage key, or in the key of one of its indexes, has gained or lost one.
+//!   its storage key, or in the key of one of its indexes, has gained or lost one. Rows are not
+//!   moved between declarative partitions, so a hash key changes only while there are none.
 //! - A routine follows what its body uses ([`body_dependents`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use catalog::objects::declarative_partitions::PartitionStrategy;
 use catalog::objects::{Index, Table};
 use catalog::state::CatalogState;
 use catalog::state::changed_objects::changed_objects;
@@ -17,12 +19,14 @@ use common::error::Report;
 use common::ids::Oid;
 use executor::session::SessionState;
 use partition::key::KeyColumn;
+use schema::partition_routing::key_parts;
 use schema::schema_view::SchemaView;
 
 use crate::change::transaction::NewestRows;
 use crate::definition::table_builder::compare_bytes;
 use crate::dependency::body_dependents;
 use crate::sequence;
+use crate::table::partitions::refuse_other_hash;
 use crate::table::rewrite::{Rewrite, rewrite};
 
 /// The catalog before a statement.
@@ -91,8 +95,10 @@ fn has_outdated_keys(before: &CatalogState, after: &CatalogState, table: Oid) ->
         old.iter().zip(new).any(|(old, new)| !old.encodes_like(*new))
     };
     let is_outdated = |old: &Table, new: &Table| {
+        if new.is_declaratively_partitioned() {
+            return differ(&hashed(old), &hashed(new));
+        }
         old.storage == new.storage
-            && !new.is_declaratively_partitioned()
             && (differ(&old.partitioning.key.columns, &new.partitioning.key.columns)
                 || after.indexes_of(new).any(|index| {
                     let earlier = before.index(index.oid).filter(|it| it.storage == index.storage);
@@ -102,6 +108,16 @@ fn has_outdated_keys(before: &CatalogState, after: &CatalogState, table: Oid) ->
     before.table(table).zip(after.table(table)).is_some_and(|(old, new)| is_outdated(&old, &new))
 }
 
+/// The types whose hash selects a declarative partition.
+fn hashed(table: &Table) -> Vec<KeyColumn> {
+    match &table.partition_key {
+        Some(key) if key.strategy == PartitionStrategy::Hash => {
+            key_parts(table).into_iter().map(|part| KeyColumn::ascending(part.ty)).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// The types that an index encodes: those of its key, and those of its columns, of which the key
 /// may have only tokens or sort keys.
 fn encoded(table: &Table, index: &Index) -> Vec<KeyColumn> {
@@ -109,8 +125,11 @@ fn encoded(table: &Table, index: &Index) -> Vec<KeyColumn> {
     index.key.columns.iter().copied().chain(of_columns).collect()
 }
 
-/// Rewrites a table as it is, from its newest rows.
+/// Rewrites a table as it is, from its newest rows. One with declarative partitions must have none.
 async fn encode_again(session: &mut SessionState, table: Oid) -> Result<(), Report> {
+    if session.state().table(table).is_some_and(|it| it.is_declaratively_partitioned()) {
+        return refuse_other_hash(NewestRows::of(session).await?.session(), table).await;
+    }
     rewrite(NewestRows::of(session).await?.session(), table, |_, old| {
         if !compare_bytes(&old.columns, &old.partitioning.key_columns) {
             return Err(Report::unsupported(format!(
