@@ -28,7 +28,11 @@ impl CopyTable {
         let view = session.view();
         let relation = binder::find_relation(name, view.as_ref(), &session.expression_settings())
             .map_err(|e| e.report())?;
-        let has_trigger = is_from && relation.view.as_ref().is_some_and(|view| view.instead.insert);
+        // COPY applies no rules, so only a trigger can take the rows of a view.
+        let has_trigger = is_from
+            && view.state().view(relation.oid).is_some_and(|view| {
+                view.triggers.iter().any(|it| it.is_instead && it.is_enabled && it.events.insert)
+            });
         if relation.kind != RelationKind::Table && !has_trigger {
             let (direction, hint) = match is_from {
                 true => {
