@@ -1,7 +1,7 @@
 //! The key of a declaratively partitioned table, and the rule that its unique keys must include it.
 
 use catalog::objects::declarative_partitions::{LocaleOrder, PartitionKey, PartitionStrategy};
-use catalog::objects::{Generated, IndexColumn, RowComputation, Table, UniqueConstraint};
+use catalog::objects::{Generated, Index, IndexColumn, RowComputation, Table, UniqueConstraint};
 use common::collations::in_effect;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -21,6 +21,7 @@ pub(crate) fn partition_key(
     clause: Option<&PartitionClause>,
     options: &[(String, String)],
     table: &Table,
+    indexes: &[Index],
     settings: &SessionSettings,
 ) -> Result<Option<PartitionKey>, Report> {
     let Some(clause) = clause else { return Ok(None) };
@@ -74,6 +75,9 @@ pub(crate) fn partition_key(
         orders: Vec::new(),
     };
     refuse_keys(table, &key)?;
+    for index in indexes.iter().filter(|it| it.unique && key.is_declaratively_partitioned) {
+        refuse_index(table, &key, &index.columns)?;
+    }
     Ok(Some(key))
 }
 
@@ -163,7 +167,10 @@ fn refuse_key(
 
 /// 0A000 for a unique index that lacks a column of the partition key, or has what is computed.
 pub(crate) fn refuse_unique_index(table: &Table, columns: &[IndexColumn]) -> Result<(), Report> {
-    let Some(key) = &table.partition_key else { return Ok(()) };
+    table.partition_key.as_ref().map_or(Ok(()), |key| refuse_index(table, key, columns))
+}
+
+fn refuse_index(table: &Table, key: &PartitionKey, columns: &[IndexColumn]) -> Result<(), Report> {
     // Values that the index holds equal must be in one partition.
     let is_as_strict = |column: &IndexColumn| {
         column.compares_bytes(table)

@@ -208,6 +208,9 @@ pub(crate) async fn add_missing(
         let mut builder = TableBuilder::of(&context, &table, &mut ids);
         let draft = copied_index(model, whole, &table, &mut builder)?;
         let (index, map) = builder.index(&table, draft)?;
+        if index.unique && table.is_declaratively_partitioned() {
+            refuse_unique_index(&table, &index.columns)?;
+        }
         let plain = Index {
             state: if index.has_entries() { IndexState::Building } else { IndexState::Ready },
             ..index

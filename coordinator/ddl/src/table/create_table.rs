@@ -150,7 +150,7 @@ async fn define(
         table.hints.is_unlogged =
             create.persistence == Persistence::Unlogged && context.state.all_speak(6);
         table.partition_key =
-            partition_key(declared.as_ref(), &options, &table, &context.settings)?;
+            partition_key(declared.as_ref(), &options, &table, &indexes, &context.settings)?;
         table.checks.iter().try_for_each(|check| alter_check::refuse_no_inherit(&table, check))?;
         let of_parent = ancestry.settle(&context, &mut table, &mut ids)?;
         let query = materialized.as_ref().map(|(query, _)| stored_query(session, &context, query));
