@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use catalog::objects::storage_hints::ReplicaIdentity;
-use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
+use catalog::objects::{Enforcement, Index, IndexColumn, Table, UniqueConstraint};
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
@@ -138,13 +138,21 @@ fn fitting(context: &DdlContext, table: &Table, name: &str) -> Result<Arc<Index>
     if index.predicate.is_some() {
         return unfit(&format!("\"{name}\" is a partial index"));
     }
-    if let Some(at) =
-        index.columns.iter().position(|column| column.descending || column.nulls_first)
-    {
+    let is_unfit = |column: &IndexColumn| {
+        column.descending || column.nulls_first || !has_equality_of_column(table, column)
+    };
+    if let Some(at) = index.columns.iter().position(is_unfit) {
         return unfit(&format!(
             "index \"{name}\" column number {} does not have default sorting behavior",
             at + 1
         ));
     }
     Ok(index)
+}
+
+/// Whether an index holds the same values equal as its column does, which a key must.
+fn has_equality_of_column(table: &Table, column: &IndexColumn) -> bool {
+    let plain = IndexColumn::plain(column.attnum);
+    column.collation_in(table) == plain.collation_in(table)
+        || (column.compares_bytes(table) && plain.compares_bytes(table))
 }
