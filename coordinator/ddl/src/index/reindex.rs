@@ -255,7 +255,10 @@ async fn rebuild_table(
     };
     let wanted: Vec<Index> =
         state.indexes_of(&table).filter(|index| is_wanted(index)).filter_map(as_built).collect();
-    for index in wanted {
+    for mut index in wanted {
+        if has_inlined_routines(&state, &index) {
+            index = bound_again(&index, &table.columns, &session.expression_settings())?;
+        }
         let (map, index) = if can_become_global(&state, &index) {
             Box::pin(as_global(session, &table, index)).await?
         } else {
@@ -270,6 +273,15 @@ async fn rebuild_table(
         .await?;
     }
     Ok(())
+}
+
+/// Whether an index's code has the body of a function, which may have been replaced since.
+fn has_inlined_routines(state: &CatalogState, index: &Index) -> bool {
+    index
+        .computations()
+        .filter(|it| !it.calls_routines && !it.definition.is_text())
+        .flat_map(|it| it.definition.named())
+        .any(|oid| state.routine(oid).is_some() || state.operator(oid).is_some())
 }
 
 /// Whether an index lacks entries only because it is local and calls user-defined functions.
