@@ -60,7 +60,7 @@ pub(crate) fn with_replaced_changes(
     for rule in
         state.rules_of(view).into_iter().filter(|it| it.is_instead && it.condition.is_none())
     {
-        let instead = &mut Arc::make_mut(&mut info).instead;
+        let instead = &mut Arc::make_mut(&mut info).replaced;
         match rule.event {
             RuleEvent::Insert => instead.insert = true,
             RuleEvent::Update => instead.update = true,

@@ -105,6 +105,8 @@ pub struct ViewInfo {
     pub check_option: Option<CheckOption>,
     /// The changes that triggers carry out in its place.
     pub instead: InsteadOf,
+    /// The changes that rules always replace, in a session that is not a replica.
+    pub replaced: InsteadOf,
     /// Whether it may be read; a materialized view must have been filled.
     pub is_populated: bool,
     /// WITH (security_barrier): user-defined functions see no row that the view leaves out.
@@ -123,6 +125,7 @@ impl ViewInfo {
             uses,
             check_option: None,
             instead: InsteadOf::default(),
+            replaced: InsteadOf::default(),
             is_populated: true,
             is_barrier: false,
             is_invoker: false,

@@ -19,9 +19,10 @@ impl Compiler<'_> {
         change: ViewChange,
     ) -> Result<(Arc<RelationInfo>, Option<ViewTarget>)> {
         let info = self.with_domain_defaults(self.relation(relation)?);
+        let is_replica = self.settings.is_replica;
         match (info.kind, &info.view) {
-            // Where triggers carry it out, it is written like a table.
-            (RelationKind::View, Some(view)) if !change.is_instead_of(view.instead) => {
+            // Where triggers or rules carry it out, it is written like a table.
+            (RelationKind::View, Some(view)) if !change.is_instead_of(view, is_replica) => {
                 let target = self.view_target(&info, view, change)?;
                 if target.chain.iter().any(|level| self.has_rules(level.view, change.access())) {
                     return Err(CompileError::unsupported(

@@ -38,13 +38,14 @@ pub(crate) enum ViewChange {
 }
 
 impl ViewChange {
-    /// Whether triggers of a view carry it out.
-    pub(crate) fn is_instead_of(self, instead: InsteadOf) -> bool {
-        match self {
+    /// Whether triggers or rules of a view carry it out. A replica applies no rule of a view.
+    pub(crate) fn is_instead_of(self, view: &ViewInfo, is_replica: bool) -> bool {
+        let is_among = |instead: InsteadOf| match self {
             Self::Insert => instead.insert,
             Self::Update => instead.update,
             Self::Delete => instead.delete,
-        }
+        };
+        is_among(view.instead) || (!is_replica && is_among(view.replaced))
     }
 
     /// How the relation is accessed.
@@ -338,10 +339,11 @@ impl Compiler<'_> {
             return Err(refused(SINGLE));
         }
         let inner = self.with_domain_defaults(self.relation(relation)?);
+        let is_replica = self.settings.is_replica;
         let beneath = match (inner.kind, &inner.view) {
             (RelationKind::Table, _) => None,
             // Triggers change it: to this view it is a table.
-            (RelationKind::View, Some(view)) if change.is_instead_of(view.instead) => None,
+            (RelationKind::View, Some(view)) if change.is_instead_of(view, is_replica) => None,
             (RelationKind::View, Some(view)) => Some(self.view_target(&inner, view, change)?),
             _ => return Err(refused(SINGLE)),
         };
