@@ -21,8 +21,8 @@ mod spans;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use common::ids::Timestamp;
-use storage::{ScanRange, View};
+use common::ids::{RelationId, Timestamp};
+use storage::{ReadOutcome, ScanRange, View};
 
 use crate::error::{Result, WorkerError};
 
@@ -65,4 +65,20 @@ pub(crate) fn first_key(view: &View, range: ScanRange<'_>) -> Result<Option<Byte
         ControlFlow::Break(())
     })?;
     Ok(found)
+}
+
+/// Whether an index entry of the snapshot `at` has led to another row than its own. That happens
+/// when the row was deleted since, and the reader has inserted one with the same key.
+fn is_other_row(
+    view: &View,
+    (table, key): (RelationId, &[u8]),
+    at: Timestamp,
+    (entry_version, row_version): (Timestamp, Timestamp),
+) -> Result<bool> {
+    // Only the reader's own writes are later than its snapshot.
+    if entry_version > at || row_version <= at {
+        return Ok(false);
+    }
+    Ok(view.get(table, key, Timestamp::MAX, None)? == ReadOutcome::Missing
+        && matches!(view.get(table, key, at, None)?, ReadOutcome::Row { .. }))
 }

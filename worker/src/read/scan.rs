@@ -489,7 +489,9 @@ impl Scan {
                 &mut |piece| visit.piece(piece),
             )?
         } else if self.index.is_some() {
-            view.scan(range, at, self.context.own, &mut |key, _, value| visit.entry(key, value))?
+            view.scan(range, at, self.context.own, &mut |key, version, value| {
+                visit.entry(key, version, value)
+            })?
         } else {
             view.scan(range, at, self.context.own, &mut |key, version, value| {
                 visit.row(key, version, value)

@@ -19,6 +19,7 @@ use crate::core::Core;
 use crate::error::Result;
 use crate::index::entries::{PARTITION_PREFIX, partition_prefix, stored_key};
 use crate::maintenance::activity::Touched;
+use crate::read::is_other_row;
 use crate::read::own_rows::OwnRows;
 use crate::read::point::Reader;
 
@@ -355,7 +356,7 @@ impl Pass<'_> {
     }
 
     /// Puts the row in place of its entry. If it is gone, its table is being dropped or moved: a
-    /// scan decides what that means.
+    /// scan decides what that means. So it does if another row has taken the key.
     fn follow(
         &mut self,
         (table, shard): (RelationId, ShardId),
@@ -363,6 +364,10 @@ impl Pass<'_> {
     ) -> std::result::Result<(), Halt> {
         let key = stored_key(&hit.value).map_err(Halt::failed)?;
         let (version, row) = self.get(shard, table, key)?.ok_or(Halt::TooLarge)?;
+        let (at, versions) = (self.at, (hit.version, version));
+        if is_other_row(self.view(shard), (table, key), at, versions).map_err(Halt::failed)? {
+            return Err(Halt::TooLarge);
+        }
         let start = key.as_ptr().addr() - hit.value.as_ptr().addr();
         let (end, mut row_key) = (start + key.len(), std::mem::replace(&mut hit.value, row));
         row_key.truncate(end);

@@ -12,6 +12,7 @@ use super::columns::Columns;
 use super::{BATCH_ROWS, is_enough};
 use crate::error::{Result, WorkerError};
 use crate::index::entries::stored_key;
+use crate::read::is_other_row;
 
 /// Takes the rows of one call of [`View::scan`].
 pub(super) struct Visit<'a> {
@@ -93,9 +94,19 @@ impl Visit<'_> {
     }
 
     /// An index entry: the row is read beside it.
-    pub(super) fn entry(&mut self, entry_key: &[u8], entry: &[u8]) -> ControlFlow<()> {
-        let found = stored_key(entry)
-            .and_then(|key| Ok((key, self.view.get(self.table, key, self.at, self.own)?)));
+    pub(super) fn entry(
+        &mut self,
+        entry_key: &[u8],
+        entry_version: Timestamp,
+        entry: &[u8],
+    ) -> ControlFlow<()> {
+        let found = stored_key(entry).and_then(|key| {
+            let row = self.view.get(self.table, key, self.at, self.own)?;
+            let ReadOutcome::Row { version, .. } = &row else { return Ok((key, row)) };
+            let versions = (entry_version, *version);
+            let is_other = is_other_row(self.view, (self.table, key), self.at, versions)?;
+            Ok((key, if is_other { ReadOutcome::Missing } else { row }))
+        });
         match found {
             Err(error) => {
                 self.failure = Some(error);
