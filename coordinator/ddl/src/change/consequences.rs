@@ -26,7 +26,7 @@ use crate::change::transaction::NewestRows;
 use crate::definition::table_builder::compare_bytes;
 use crate::dependency::body_dependents;
 use crate::sequence;
-use crate::table::partitions::refuse_other_hash;
+use crate::table::partition_bounds::refuse_other_hash;
 use crate::table::rewrite::{Rewrite, rewrite};
 
 /// The catalog before a statement.

@@ -59,3 +59,23 @@ pub(crate) async fn release_locks_of_steps(session: &mut SessionState) {
         session.transaction.release_locks(version).await;
     }
 }
+
+/// A table and its partitions.
+pub(crate) fn members(state: &CatalogState, table: Oid) -> Vec<Arc<Table>> {
+    let found = state.table(table);
+    let is_partitioned = found.as_ref().is_some_and(|it| it.is_declaratively_partitioned());
+    let partitions = if is_partitioned { state.descendants(table) } else { Vec::new() };
+    found.into_iter().chain(partitions).collect()
+}
+
+/// Locks a table and its partitions, so that their rows stay as a validation finds them.
+pub(crate) async fn lock_against_writers(
+    session: &mut SessionState,
+    table: Oid,
+) -> Result<(), Report> {
+    Box::pin(locked_as(session, table, LockMode::ShareRowExclusive)).await?;
+    for partition in members(&session.state(), table).iter().skip(1) {
+        Box::pin(locked_as(session, partition.oid, LockMode::ShareRowExclusive)).await?;
+    }
+    Ok(())
+}

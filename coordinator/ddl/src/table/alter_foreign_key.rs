@@ -17,7 +17,6 @@ use executor::constraints::foreign_keys::{periods, violation_of_existing};
 use executor::inner_queries::rows_of;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
-use rpc::worker_api::LockMode;
 use schema::counterparts::Counterparts;
 use schema::names::collation_name;
 use syntax::ast::{
@@ -27,7 +26,7 @@ use syntax::table::constraint::Attributes;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{redefine, with_next_epochs};
-use crate::change::table_locks::locked_as;
+use crate::change::table_locks::{lock_against_writers, members};
 use crate::definition::foreign_key::ForeignDraft;
 use crate::definition::table_builder::{NewTable, TableBuilder};
 use crate::lookup::context::DdlContext;
@@ -71,26 +70,6 @@ pub(super) async fn put(
         referenced_changes(&context.state, key.referenced, table.oid)
     })
     .await
-}
-
-/// A table and its partitions.
-fn members(state: &CatalogState, table: Oid) -> Vec<Arc<Table>> {
-    let found = state.table(table);
-    let is_partitioned = found.as_ref().is_some_and(|it| it.is_declaratively_partitioned());
-    let partitions = if is_partitioned { state.descendants(table) } else { Vec::new() };
-    found.into_iter().chain(partitions).collect()
-}
-
-/// Locks a table and its partitions, so that their rows stay as a validation finds them.
-pub(super) async fn lock_against_writers(
-    session: &mut SessionState,
-    table: Oid,
-) -> Result<(), Report> {
-    Box::pin(locked_as(session, table, LockMode::ShareRowExclusive)).await?;
-    for partition in members(&session.state(), table).iter().skip(1) {
-        Box::pin(locked_as(session, partition.oid, LockMode::ShareRowExclusive)).await?;
-    }
-    Ok(())
 }
 
 /// What refuses the writers of a referenced table that have planned without the key.

@@ -21,6 +21,7 @@ use schema::privileges::check_expression;
 use syntax::ast::{Expr, ObjectName, Source, Test};
 
 use crate::change::proposal::{propose_now, redefine};
+use crate::change::table_locks::lock_against_writers;
 use crate::definition::draft::UniqueDraft;
 use crate::definition::table_builder::key_schema;
 use crate::event_trigger;
@@ -193,8 +194,8 @@ pub(super) async fn validate(
             for (child, key) in alter_foreign_key::keys_of_column(&state, &table, attnum) {
                 // Another transaction may be validating a key that is still NOT VALID here.
                 if alteration.foreign_keys.insert((child.oid, key.oid)) {
-                    alter_foreign_key::lock_against_writers(session, child.oid).await?;
-                    alter_foreign_key::lock_against_writers(session, key.referenced).await?;
+                    lock_against_writers(session, child.oid).await?;
+                    lock_against_writers(session, key.referenced).await?;
                 }
             }
         }

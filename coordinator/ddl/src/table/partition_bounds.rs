@@ -10,6 +10,7 @@ use catalog::objects::declarative_partitions::{
 use common::collations::has_loose_field;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use executor::inner_queries::{has_row, is_present, literal};
@@ -21,9 +22,10 @@ use schema::privileges::check_expression;
 use syntax::ast::{Expr, ObjectName, Source};
 use syntax::table::partition_clause::{BoundValues, PartitionBound as WrittenBound};
 
-use crate::change::table_locks::locked;
+use crate::change::table_locks::{lock_against_writers, locked};
 use crate::definition::partition_key::invalid_partitioning;
 use crate::lookup::context::DdlContext;
+use crate::table::alteration::current;
 
 /// What FOR VALUES says, once it is known to fit beside the other partitions.
 pub(super) async fn bound(
@@ -105,6 +107,22 @@ pub(super) async fn has_row_now(
     let found = has_row(session, Source::table(ObjectName::of_oid(table.oid)), condition).await;
     session.transaction.exchange_snapshot(snapshot);
     found
+}
+
+/// Refuses a change of the types in a table's hash key while it has rows: these would stay in
+/// partitions where nobody looks for them.
+pub(crate) async fn refuse_other_hash(
+    session: &mut SessionState,
+    table: Oid,
+) -> Result<(), Report> {
+    lock_against_writers(session, table).await?;
+    let table = current(session, table)?;
+    if !has_row_now(session, &table, true.into()).await? {
+        return Ok(());
+    }
+    let change = format!("changing the attributes in the hash key of table \"{}\"", table.name);
+    Err(Report::unsupported(change)
+        .with_hint("Move the rows to another table, change the type, and insert the rows again."))
 }
 
 /// Hash partitions that are not multiples of each other would leave gaps.

@@ -325,22 +325,6 @@ async fn has_row_outside(
     Ok(false)
 }
 
-/// Refuses a change of the types in a table's hash key while it has rows: these would stay in
-/// partitions where nobody looks for them.
-pub(crate) async fn refuse_other_hash(
-    session: &mut SessionState,
-    table: Oid,
-) -> Result<(), Report> {
-    alter_foreign_key::lock_against_writers(session, table).await?;
-    let table = current(session, table)?;
-    if !has_row_now(session, &table, true.into()).await? {
-        return Ok(());
-    }
-    let change = format!("changing the attributes in the hash key of table \"{}\"", table.name);
-    Err(Report::unsupported(change)
-        .with_hint("Move the rows to another table, change the type, and insert the rows again."))
-}
-
 fn refuse_unfit(context: &DdlContext, parent: &Table, table: &Table) -> Result<(), Report> {
     let wrong = |message: String| Err(Report::new(SqlState::WRONG_OBJECT_TYPE, message));
     if table.materialized.is_some() {
