@@ -68,7 +68,6 @@ pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
     rows.extend(of_columns_and_triggers(reading, class));
     rows.extend(of_row_types(reading, class));
     rows.extend(of_routines(reading, class));
-    rows.extend(of_bodies(reading, class));
     rows.extend(on_primary_keys(reading, class));
     rows
 }
@@ -247,22 +246,6 @@ fn of_routines(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
     rows
 }
 
-/// The tables and views that bodies in RETURN or BEGIN ATOMIC form use.
-fn of_bodies(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
-    let (catalog, mut used) = (reading.catalog, BTreeSet::new());
-    for routine in catalog.routines() {
-        for stored in &routine.resolved {
-            let Stored::Tree(tree) = stored else { continue };
-            used.extend(tree.objects.iter().map(|object| (routine.oid, *object)));
-        }
-    }
-    let (function, relation) = (class("pg_proc"), class("pg_class"));
-    used.into_iter()
-        .filter(|(_, on)| catalog.table_ref(*on).is_some() || catalog.view_ref(*on).is_some())
-        .map(|(routine, on)| dependency((function, routine), (relation, on, 0), "n"))
-        .collect()
-}
-
 /// What a restore must create after a primary key, or before it: views that group by it, and unique
 /// indexes whose scope follows from it.
 fn on_primary_keys(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
@@ -375,7 +358,6 @@ fn of_definitions(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row
             .arguments
             .iter()
             .filter_map(|argument| argument.default.as_ref())
-            .chain(&routine.resolved)
             .for_each(|it| add("pg_proc", routine.oid, it));
     }
     for domain in
