@@ -74,8 +74,9 @@ fn with_capped_server(test: impl FnOnce(&mut Client)) {
 
 /// `ok`, or the SQLSTATE.
 fn outcome(client: &mut Client, sql: &str, shown: &str) -> String {
-    // PostgreSQL too reports a wrong XPath, and a wrong state of an aggregate, as internal errors.
-    let may_be_internal = shown.contains("xpath") || shown.contains("float8_");
+    // PostgreSQL too gives internal errors for a wrong XPath, state of an aggregate, or modifier of
+    // an interval.
+    let may_be_internal = ["xpath", "float8_", "\"interval\"("].iter().any(|it| shown.contains(it));
     match client.execute_all(sql) {
         Ok(_) => "ok".to_owned(),
         Err(ClientError::Server(report)) if report.code == "XX000" && !may_be_internal => {
