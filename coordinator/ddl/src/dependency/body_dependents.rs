@@ -2,7 +2,7 @@
 //! altered. They are sought when the statement has made its changes, so no statement can forget
 //! them.
 //!
-//! The text of a body is what runs. After a rename it is written anew from the body's trees.
+//! The text of a body is what runs. After a rename it is rewritten from the body's trees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -45,7 +45,7 @@ impl Transaction {
         }
         let is_granted = Known::default();
         self.unanswered.push(Unanswered { group, target, is_granted: is_granted.clone() });
-        // The transaction goes on meanwhile. At the next leader this call would begin it anew, and
+        // The transaction goes on meanwhile. At the next leader this call would restart it, and
         // hide the loss of what the last one has granted it since.
         let call = without_resending(call);
         common::tasks::spawn("admission", async move { call.await.map(|()| is_granted.set()) });
