@@ -50,6 +50,10 @@ pub struct Trigger {
     /// The trigger of the partitioned table that it is a copy of.
     #[serde(default)]
     pub parent: Option<Oid>,
+    /// The role that wrote the condition, unless it was a superuser. It may have been dropped
+    /// since. Earlier releases did not store it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<Oid>,
 }
 
 /// Under which `session_replication_role` an enabled trigger fires.
@@ -119,6 +123,7 @@ impl Trigger {
             constraint: Some(timing),
             firing: TriggerFiring::Origin,
             parent: None,
+            author: None,
         }
     }
 

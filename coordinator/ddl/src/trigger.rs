@@ -334,6 +334,7 @@ async fn add(
             Ids::take(session, 1).await?.oid()?
         }
     };
+    let condition = create.condition.as_ref();
     triggers.push(Trigger {
         oid,
         name,
@@ -341,11 +342,7 @@ async fn add(
         is_row: create.is_row,
         events,
         columns,
-        condition: create
-            .condition
-            .as_ref()
-            .map(|tree| owner.stored_condition(tree, session, context))
-            .transpose()?,
+        condition: condition.map(|it| owner.stored_condition(it, session, context)).transpose()?,
         function,
         arguments: create.arguments.clone(),
         is_enabled: true,
@@ -354,6 +351,7 @@ async fn add(
         old_table,
         new_table,
         parent: None,
+        author: (condition.is_some() && !session.is_superuser()).then(|| session.role()),
         constraint: create.constraint.map(|(is_deferrable, initially_deferred)| ConstraintTiming {
             is_deferrable,
             initially_deferred,

@@ -213,7 +213,7 @@ fn ready(
         let mut instance = Instance::new(&frame, format!("{name}()"), program, &shapes)?;
         instance.built.extend(condition.map(Expr::stored));
         instance.written_by = condition
-            .map(|_| authors(view.state(), firing.relation.oid, firing.trigger.function))
+            .map(|_| authors(view.state(), firing.relation.oid, firing.trigger))
             .filter(|authors| !authors.is_empty())
             .map(|authors| (firing.trigger.name.clone(), authors));
         Ok::<_, Report>(Arc::new(instance))

@@ -8,6 +8,7 @@ use std::cell::LazyCell;
 
 use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::routines::Volatility as Declared;
+use catalog::objects::triggers::Trigger;
 use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -124,10 +125,12 @@ fn check_domain(state: &CatalogState, oid: Oid, reader: &SessionSettings) -> Res
     Ok(())
 }
 
-/// The roles other than superusers that may have written the condition of a trigger, since the
-/// catalog does not say who has. A partition also has the triggers of the tables above it.
-pub fn authors(state: &CatalogState, relation: Oid, function: Oid) -> Vec<Oid> {
-    let (mut all, mut next) = (vec![state.owner(function)], Some(relation));
+/// The roles other than superusers that may have written the condition of a trigger. Besides the
+/// stored author, these are all who could create it now, because a dump does not name the author
+/// and earlier releases stored none. A partition also has the triggers of the tables above it.
+pub fn authors(state: &CatalogState, relation: Oid, trigger: &Trigger) -> Vec<Oid> {
+    let (mut all, mut next) = (vec![state.owner(trigger.function)], Some(relation));
+    all.extend(trigger.author);
     while let Some(relation) = next {
         let granted = state.acl(ObjectClass::Table, relation).0.into_iter();
         let granted = granted.filter(|item| item.privileges.has(Privileges::TRIGGER));

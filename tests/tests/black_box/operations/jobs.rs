@@ -226,6 +226,61 @@ fn domains_and_conditions_of_other_roles_do_not_use_a_jobs_privileges() {
 }
 
 #[test]
+fn a_condition_stays_its_authors_until_a_superuser_replaces_it() {
+    let server = Server::new(1);
+    let trigger = |table: &str| {
+        format!(
+            "CREATE OR REPLACE TRIGGER a BEFORE INSERT ON {table} FOR EACH ROW
+                WHEN (nextval('private') > 0) EXECUTE FUNCTION pass();"
+        )
+    };
+    let tables = ["revoked", "given", "whole"];
+    let triggers = tables.map(trigger).concat();
+    server.run("CREATE DATABASE shop");
+    let connect = |name: &str| {
+        let address = Address { database: name.to_owned(), ..server.partita.address().clone() };
+        let mut client = Client::connect(&address).unwrap();
+        run(&mut client, "SET partita.run_as_owner = on");
+        client
+    };
+    let assert_refused = |client: &mut Client| {
+        for table in tables {
+            let refused = refusal(client, &format!("INSERT INTO {table} VALUES (1)"));
+            assert_eq!(refused.code, "42501", "{table}");
+        }
+    };
+    let mut shop = connect("shop");
+    for statements in [
+        "SET partita.run_as_owner = off",
+        "CREATE ROLE app; CREATE SEQUENCE private;
+        CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+        CREATE TABLE revoked (n int); CREATE TABLE given (n int); ALTER TABLE given OWNER TO app;
+        CREATE TABLE whole (n int) PARTITION BY LIST (n); GRANT TRIGGER ON revoked, whole TO app",
+        "SET ROLE app",
+        triggers.as_str(),
+        "RESET ROLE",
+        "REVOKE TRIGGER ON revoked, whole FROM app; ALTER TABLE given OWNER TO postgres;
+        CREATE TABLE part PARTITION OF whole DEFAULT",
+        "SET partita.run_as_owner = on",
+    ] {
+        run(&mut shop, statements);
+    }
+    assert_refused(&mut shop);
+    run(&mut shop, "DROP ROLE app");
+    assert_refused(&mut shop);
+    drop(shop);
+    let sessions = "SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop'";
+    await_rows(&mut server.client(), sessions, "0");
+    server.run("CREATE DATABASE twin TEMPLATE shop");
+    let mut twin = connect("twin");
+    assert_refused(&mut twin);
+    run(&mut twin, &triggers);
+    for table in tables {
+        run(&mut twin, &format!("INSERT INTO {table} VALUES (1)"));
+    }
+}
+
+#[test]
 fn a_job_takes_no_connection() {
     let server = Server::new(1);
     server.run("CREATE ROLE app LOGIN");
