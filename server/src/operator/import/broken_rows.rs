@@ -14,9 +14,9 @@ use super::side::Side;
 use super::tables::RELATIONS;
 
 /// Each constraint and table to scan, the role that does so, the time zone in which the target
-/// checks the rows, and what follows FROM in a query of the broken rows. A check may call any
-/// role's code, so no superuser evaluates it. The casts make a key's own operator the only match.
-/// Their types have a schema, because a superuser may scan for a foreign key.
+/// checks the rows, the constraint's kind, and what follows FROM in a query of the broken rows. A
+/// check may call any role's code, so no superuser evaluates it. The casts make a key's own
+/// operator the only match.
 const SCANS: &str = r"
     WITH RECURSIVE changeable AS (
         SELECT conname, conrelid, contypid, pg_get_expr(conbin, conrelid) AS test FROM pg_constraint
@@ -38,15 +38,15 @@ const SCANS: &str = r"
                 ORDER BY setrole DESC, setdatabase DESC LIMIT 1), 'UTC') AS zone,
             CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || name AS own_rows
         FROM {} WHERE relkind IN ('r', 'p'))
-    SELECT conname, name, reader, zone, format('%s WHERE NOT (%s)', own_rows, test)
+    SELECT conname, name, reader, zone, 'c', format('%s WHERE NOT (%s)', own_rows, test)
     FROM changeable JOIN stored s ON s.oid = conrelid WHERE relkind = 'r'
     UNION ALL
-    SELECT conname, name, reader, zone, format('(SELECT %I::%s AS value FROM %s) v
+    SELECT conname, name, reader, zone, 'c', format('(SELECT %I::%s AS value FROM %s) v
         WHERE NOT (%s)', attname, format_type(base, -1), own_rows, test)
     FROM changeable JOIN typed ON own = contypid JOIN stored s ON s.oid = attrelid
     WHERE relkind = 'r'
     UNION ALL
-    SELECT conname, s.name, s.relowner, s.zone, format('%s c WHERE %s
+    SELECT conname, s.name, s.relowner, s.zone, 'f', format('%s c WHERE %s
         AND NOT EXISTS (SELECT FROM %s p WHERE %s)', s.own_rows, is_given, r.own_rows, is_equal)
     FROM pg_constraint k JOIN stored s ON s.oid = conrelid JOIN stored r ON r.oid = confrelid,
     LATERAL (
@@ -63,30 +63,43 @@ const SCANS: &str = r"
         AND to_jsonb(k) ->> 'conperiod' IS DISTINCT FROM 'true'
     ORDER BY 2, 1";
 
-/// The search paths of a scan, until one finds nothing. Only under the first do the names in a
-/// check surely mean what they did, but its functions may need the database's.
-const PATHS: [&str; 2] = ["pg_catalog, pg_temp", "DEFAULT"];
+/// The search path under which the names in a scan surely mean what they did.
+const PINNED: &str = "pg_catalog, pg_temp";
 
 pub(super) async fn check(source: &Side, found: &mut Findings) -> Result<()> {
     let is_superuser = source.is_superuser().await?;
     let scans = source.rows(&SCANS.replace("{}", RELATIONS)).await?;
-    for [constraint, table, role, zone, rows] in scans {
+    for [constraint, table, role, zone, kind, rows] in scans {
         let begin = format!("BEGIN; SET LOCAL TimeZone = {}", quote_literal(&zone));
-        let mut is_broken = Ok(false);
-        for path in PATHS {
-            source.execute(&begin).await?;
-            is_broken = has_rows(source, &rows, &role, path, is_superuser).await;
+        source.execute(&begin).await?;
+        let mut is_broken = has_rows(source, &rows, &role, PINNED, is_superuser).await;
+        source.execute("ROLLBACK").await?;
+        let mut left_out = String::new();
+        // The functions of a check may need the schemas of the database's search path.
+        if kind == "c" && !matches!(is_broken, Ok(false)) {
+            source.execute("BEGIN").await?;
+            let divided = divide_path(source, &role).await;
             source.execute("ROLLBACK").await?;
-            if matches!(is_broken, Ok(false)) {
-                break;
+            match divided {
+                Ok((path, others)) => {
+                    left_out = others;
+                    source.execute(&begin).await?;
+                    is_broken = has_rows(source, &rows, &role, &path, is_superuser).await;
+                    source.execute("ROLLBACK").await?;
+                }
+                Err(error) => is_broken = Err(error),
             }
         }
         match is_broken {
             Ok(false) => {}
-            Ok(true) => found.problem(
+            Ok(true) if left_out.is_empty() => found.problem(
                 &format!("rows of {table} break {constraint}, although it is marked valid"),
                 "Repair them, or drop the constraint and add it again as NOT VALID.",
             ),
+            Ok(true) => found.warning(format!(
+                "Rows of {table} seem to break {constraint}, which would stop the import. The \
+                 search path lacked the schemas that other roles can change: {left_out}."
+            )),
             Err(error) => found.warning(format!(
                 "A row of {table} that breaks {constraint} would stop the import. That cannot be \
                  checked at {error}"
@@ -97,6 +110,36 @@ pub(super) async fn check(source: &Side, found: &mut Findings) -> Result<()> {
         check_texts(source, found).await?;
     }
     Ok(())
+}
+
+/// Divides the database's search path into a path that is safe for `role`, and a list of the other
+/// schemas. In a safe one, no role without the privileges of `role` has or can create an object
+/// that a name might resolve to. The open transaction must be rolled back.
+async fn divide_path(source: &Side, role: &str) -> Result<(String, String)> {
+    source.execute(&format!("SET LOCAL ROLE {role}; SET LOCAL search_path TO DEFAULT")).await?;
+    let names = quote_literal(&source.value("SELECT pg_catalog.current_schemas(false)").await?);
+    source.execute(&format!("SET LOCAL search_path TO {PINNED}")).await?;
+    let schemas = format!(
+        "SELECT quote_ident(nspname), EXISTS (
+            SELECT FROM pg_roles r WHERE NOT pg_has_role(r.oid, current_user, 'USAGE') AND (
+                rolname !~ '^pg_' AND (has_schema_privilege(r.oid, n.oid, 'CREATE')
+                    OR pg_has_role(r.oid, nspowner, 'MEMBER'))
+                OR r.oid IN (SELECT proowner FROM pg_proc WHERE pronamespace = n.oid
+                    UNION ALL SELECT oprowner FROM pg_operator WHERE oprnamespace = n.oid
+                    UNION ALL SELECT typowner FROM pg_type WHERE typnamespace = n.oid)))
+        FROM unnest({names}::name[]) WITH ORDINALITY u (nspname, place)
+            JOIN pg_namespace n USING (nspname)
+        WHERE nspname !~ '^pg_' ORDER BY place"
+    );
+    let (mut safe, mut others) = (String::new(), Vec::new());
+    for [schema, is_shared] in source.rows(&schemas).await? {
+        if is_shared == "t" {
+            others.push(schema);
+        } else {
+            safe += &format!("{schema}, ");
+        }
+    }
+    Ok((format!("pg_catalog, {safe}pg_temp"), others.join(", ")))
 }
 
 /// Looks in the open transaction, which must be rolled back. The code cannot write, and within a

@@ -126,3 +126,23 @@ fn objects_with_built_in_names_do_not_run_in_the_statements_of_the_command() {
     assert!(printed.contains("Copied 1 rows of public.codes back"), "{printed}");
     assert_eq!(run(&mut moving.pair.source, "SELECT code FROM codes"), "b");
 }
+
+#[test]
+fn the_check_resolves_no_name_to_another_roles_overload() {
+    // The function needs the database's search path, so the first scan fails.
+    let schema = "CREATE ROLE clerk; CREATE FUNCTION most() RETURNS int LANGUAGE sql AS 'SELECT 9';
+        CREATE FUNCTION bound() RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN most(); END';
+        CREATE TABLE codes (id int PRIMARY KEY, tags int[] CHECK (cardinality(tags) < bound()));
+        INSERT INTO codes VALUES (1, '{1}');
+        CREATE OR REPLACE FUNCTION most() RETURNS int LANGUAGE sql AS 'SELECT 0';
+        REVOKE CREATE ON SCHEMA public FROM PUBLIC; CREATE SCHEMA own AUTHORIZATION clerk;
+        CREATE FUNCTION own.cardinality(int[]) RETURNS int LANGUAGE sql AS 'SELECT -1';
+        ALTER FUNCTION own.cardinality(int[]) OWNER TO clerk";
+    let mut moving = Move::new(programs(), schema);
+    let printed = moving.fail(&["--check"]);
+    assert!(printed.contains("break codes_tags_check, although"), "{printed}");
+    run(&mut moving.pair.source, "ALTER DATABASE postgres SET search_path = own, public");
+    let printed = moving.succeed(&["--check"]);
+    assert!(printed.contains("seem to break codes_tags_check"), "{printed}");
+    assert!(printed.contains("other roles can change: own."), "{printed}");
+}
