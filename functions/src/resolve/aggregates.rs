@@ -185,6 +185,9 @@ fn native_extreme(
     rules: Option<&CollationDefinition>,
 ) -> Resolved {
     let (key, shown): (_, fn(Expr) -> Expr) = match (rules, arg.ty.scalar) {
+        (_, Scalar::Bpchar) => {
+            (crate::collation::padded_rank(&arg, rules), crate::collation::padded_of)
+        }
         (Some(rules), _) => {
             (crate::collation::extreme_key(&arg, rules).expr, crate::collation::text_of)
         }
