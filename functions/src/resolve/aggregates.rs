@@ -218,6 +218,7 @@ fn prepare(
             if arg.ty.is_array
                 || arg.ty.scalar.is_row()
                 || matches!(arg.ty.scalar, Scalar::Json | Scalar::Jsonb)
+                || crate::resolve::json_casts::function_for(cx, arg.ty).is_some()
             {
                 let message = "key value must be scalar, not array, composite, or json".to_owned();
                 return Err(wrong(SqlState::INVALID_PARAMETER_VALUE, message));

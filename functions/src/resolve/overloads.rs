@@ -16,6 +16,7 @@ use crate::error::Result;
 use crate::library::text_search;
 use crate::literals::constant;
 use crate::resolve::coercion::{coerce, leave_open};
+use crate::resolve::json_casts;
 use crate::resolve::polymorphic_types::Polymorphs;
 use crate::typed_expr::TypedExpr;
 use crate::user_casts::UserCasts;
@@ -386,7 +387,8 @@ pub(crate) fn apply(
     name: &str,
 ) -> Result<TypedExpr> {
     let definition = candidate.definition;
-    let (mut cast, result) = cast_arguments(cx, candidate, args)?;
+    let (cast, result) = cast_arguments(cx, candidate, args)?;
+    let mut cast = json_casts::applied(cx, &definition.name, cast)?;
     let collation = collation::of_call(&definition.name, &cast)?;
     let used = collation.for_call(&definition.name, &cast, cx.settings);
     if let Some(call) = collation::in_language(&definition.name, used, &cast) {
