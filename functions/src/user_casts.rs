@@ -51,6 +51,11 @@ impl UserCasts {
         }
     }
 
+    /// The one between the elements of two types of arrays.
+    pub(crate) fn of_elements(&self, from: SqlType, to: SqlType) -> Option<&UserCast> {
+        if from.is_array && to.is_array { self.find(from.element(), to.element()) } else { None }
+    }
+
     /// Whether there is one that needs not be written.
     pub(crate) fn is_implicit(&self, from: SqlType, to: SqlType) -> bool {
         self.find(from, to).is_some_and(|cast| cast.context == CastContext::Implicit)

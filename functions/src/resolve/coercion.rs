@@ -74,6 +74,19 @@ fn converted(
     if let Some(made) = cx.casts().find(from, to) {
         return made.apply(cx, expr, to, context);
     }
+    if let Some(made) = cx.casts().of_elements(from, to) {
+        if made.context > context {
+            let (from, to) = (from.without_typmod(), to.without_typmod());
+            return Err(FunctionError::CannotCast { from, to });
+        }
+        // A built-in cast would give other values than the function.
+        if matches!(made.method, Method::Function(..)) {
+            let (from, to) = (type_word(made.from), type_word(made.to));
+            return Err(FunctionError::Unsupported(format!(
+                "the user-defined cast from {from} to {to} for the elements of an array"
+            )));
+        }
+    }
     built_in(cx, expr, to, context)
 }
 
@@ -264,7 +277,9 @@ pub fn assigned_value(
             && !matches!(ty.scalar, Scalar::Unknown | Scalar::Array(_))
             && !object_names::are_in(ty)
     };
-    if !is_plain(from) || !is_plain(to) || settings.routines.casts().find(from, to).is_some() {
+    let casts = settings.routines.casts();
+    let made = casts.find(from, to).or_else(|| casts.of_elements(from, to));
+    if !is_plain(from) || !is_plain(to) || made.is_some() {
         return None;
     }
     let env = CastEnvironment { format: &settings.format, explicit: false };
