@@ -3,7 +3,7 @@
 use common::error::SqlError;
 use common::sqlstate::SqlState;
 use common::tasks::interrupt;
-use uppsala::{Document, NodeId, NodeKind, XPathEvaluator, XPathValue, XmlWriteOptions};
+use uppsala::{Document, NodeId, NodeKind, XPathEvaluator, XPathValue, XmlError, XmlWriteOptions};
 
 use super::{Declaration, SHORT_BYTES_MAX, escape, invalid, read, reserve_tree};
 use crate::error::ValueError;
@@ -15,6 +15,8 @@ const VISITS_PER_BYTE: usize = 64;
 const VISITS_MIN: usize = 10_000_000;
 /// An evaluation that needs more visits begins again, [`interrupt::detached`].
 const SHORT_VISITS_MAX: usize = 20_000;
+/// How the library's error for too many visits begins.
+const TOO_MANY_VISITS: &str = "XPath evaluation exceeded maximum node visit budget";
 const SHORT_EXPRESSION_BYTES_MAX: usize = 1 << 10;
 /// What a byte of an expression takes in the library's tokens, at most.
 const TOKEN_BYTES: usize = 64;
@@ -52,7 +54,7 @@ impl XPath {
             && self.expression.len() <= SHORT_EXPRESSION_BYTES_MAX
         {
             match self.within(SHORT_VISITS_MAX) {
-                Err(error) if error.sqlstate() == SqlState::INTERNAL_ERROR => {}
+                Err(error) if error.sqlstate() == SqlState::PROGRAM_LIMIT_EXCEEDED => {}
                 result => return result,
             }
         }
@@ -74,10 +76,9 @@ impl XPath {
         for (prefix, uri) in &self.namespaces {
             evaluator.add_namespace(prefix.as_str(), uri.as_str());
         }
-        let result =
-            evaluator.evaluate(&document, document.root(), &self.expression).map_err(|cause| {
-                invalid(SqlState::INTERNAL_ERROR, "invalid XPath expression", &cause)
-            })?;
+        let result = evaluator
+            .evaluate(&document, document.root(), &self.expression)
+            .map_err(|cause| failure(&cause))?;
         let exists = !matches!(&result, XPathValue::NodeSet(nodes) if nodes.is_empty());
         let values = match &result {
             _ if !self.wants_values => Vec::new(),
@@ -88,6 +89,19 @@ impl XPath {
             scalar => vec![escaped(&scalar.to_string_value(&document))],
         };
         Ok(XPathResult { exists, values })
+    }
+}
+
+/// The library tells its errors apart only by their text. A wrong expression is an internal error
+/// in PostgreSQL too.
+fn failure(cause: &XmlError) -> ValueError {
+    match cause {
+        XmlError::XPath(error) if error.message.starts_with(TOO_MANY_VISITS) => invalid(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            "XPath expression visits too many nodes",
+            cause,
+        ),
+        _ => invalid(SqlState::INTERNAL_ERROR, "invalid XPath expression", cause),
     }
 }
 
@@ -114,4 +128,25 @@ fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     escape(text, false, &mut out);
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn too_many_visits_exceed_a_limit() {
+        let state = |expression: &str, visits| {
+            let path = XPath {
+                expression: expression.to_owned(),
+                document: format!("<a>{}</a>", "<b/>".repeat(100)),
+                namespaces: Vec::new(),
+                wants_values: false,
+            };
+            path.within(visits).err().map(|error| error.sqlstate())
+        };
+        assert_eq!(state("//*", 10), Some(SqlState::PROGRAM_LIMIT_EXCEEDED));
+        assert_eq!(state("//*", SHORT_VISITS_MAX), None);
+        assert_eq!(state("//*[", SHORT_VISITS_MAX), Some(SqlState::INTERNAL_ERROR));
+    }
 }
