@@ -43,6 +43,8 @@ pub struct Parameter {
     pub default: Option<Stored>,
     /// The domain whose conditions its values fulfil.
     pub domain: Option<Oid>,
+    /// False for an OUT argument of a procedure, which is no part of its signature.
+    pub is_input: bool,
 }
 
 /// A function as its callers see it.

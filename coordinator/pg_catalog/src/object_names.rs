@@ -31,7 +31,7 @@ impl ObjectNames for SystemContext {
                 None => self.routine_by_name(name)?,
             },
             Scalar::Regprocedure => signatures::function(self, name)?,
-            Scalar::Regoper => signatures::operator(name)?,
+            Scalar::Regoper => signatures::operator(self, name)?,
             Scalar::Regoperator => signatures::operator_of_types(self, name)?,
             Scalar::Regtype => self.type_by_name(name)?,
             Scalar::Regcollation => self.collation_by_name(name)?,

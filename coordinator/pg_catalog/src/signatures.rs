@@ -89,15 +89,21 @@ fn symbol(text: &str) -> Option<&str> {
 }
 
 /// The only operator of a name; 42725 when there are several.
-pub(super) fn operator(text: &str) -> Result<Option<Oid>, Report> {
-    let Some(symbol) = symbol(text) else { return Ok(None) };
-    let mut found = functions::operators().filter(|operator| operator.symbol == symbol);
+pub(super) fn operator(system: &SystemContext, text: &str) -> Result<Option<Oid>, Report> {
+    let (schema, name) = match text.trim().rsplit_once('.') {
+        Some((schema, name)) => (names::split(schema)?.pop(), name),
+        None => (None, text.trim()),
+    };
+    let settings = &system.settings;
+    let made = settings.routines.operators(&settings.search_path, schema.as_deref(), name);
+    let own = functions::operators().filter(|operator| Some(operator.symbol) == symbol(text));
+    let mut found = own.map(|it| it.oid).chain(made.iter().map(|it| it.signature.oid));
     match (found.next(), found.next()) {
         (Some(_), Some(_)) => Err(Report::new(
             SqlState::AMBIGUOUS_FUNCTION,
             format!("more than one operator named {text}"),
         )),
-        (first, _) => Ok(first.map(|operator| operator.oid)),
+        (first, _) => Ok(first),
     }
 }
 

@@ -87,6 +87,7 @@ fn operator_signature(operator: &Operator, schema: String) -> Callable {
         ty: called_type(ty),
         default: None,
         domain: None,
+        is_input: true,
     };
     Callable {
         oid: operator.oid,
@@ -139,6 +140,7 @@ fn signature(routine: &Routine, schema: String) -> Callable {
         ty: called_type(&argument.ty),
         default: argument.default.clone(),
         domain: argument.domain,
+        is_input: argument.mode.is_input(),
     });
     let (result, column) = result(routine);
     let outputs = routine.outputs().map(|output| called_type(&output.ty)).collect::<Vec<_>>();

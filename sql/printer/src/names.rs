@@ -42,6 +42,14 @@ impl Printer<'_> {
     pub(crate) fn constant_text(&self, value: &Datum, ty: SqlType) -> String {
         let named = match (value, ty.scalar) {
             (Datum::Null, _) => Some(String::new()),
+            (Datum::Array(all), common::object_name!()) if ty.is_array => {
+                let names = all.iter().map(|element| match element {
+                    Datum::Null => Datum::Null,
+                    _ => Datum::Text(self.constant_text(element, ty.scalar.into())),
+                });
+                let names = Datum::Array(all.with_elements(names.collect()));
+                Some(to_text(&names, SqlType::array_of(Scalar::Text.into()), &self.settings.format))
+            }
             (Datum::Oid(oid), Scalar::Regclass) => self
                 .catalog
                 .relation_by_oid(Oid(*oid))
@@ -54,6 +62,7 @@ impl Printer<'_> {
             (Datum::Oid(oid), Scalar::Regproc) => Some(self.routine_name(Oid(*oid)))
                 .filter(|_| self.settings.routines.by_oid(Oid(*oid)).is_some()),
             (Datum::Oid(oid), Scalar::Regprocedure) => self.routine_signature(Oid(*oid)),
+            (Datum::Oid(oid), Scalar::Regoper) => self.operator_symbol(Oid(*oid)),
             (Datum::Oid(oid), Scalar::Regoperator) => self.operator_signature(Oid(*oid)),
             (Datum::Oid(oid), Scalar::Regnamespace) => {
                 self.catalog.schema_name(Oid(*oid)).map(|name| quote_ident(&name))
@@ -69,25 +78,30 @@ impl Printer<'_> {
     /// A user-defined routine with the types of its arguments.
     fn routine_signature(&self, oid: Oid) -> Option<String> {
         let routine = self.settings.routines.by_oid(oid)?;
-        let types: Vec<String> =
-            routine.parameters.iter().map(|it| self.parameter_type(&it.ty)).collect();
+        let inputs = routine.parameters.iter().filter(|it| it.is_input);
+        let types: Vec<String> = inputs.map(|it| self.parameter_type(&it.ty)).collect();
         Some(format!("{}({})", self.routine_name(oid), types.join(",")))
     }
 
     /// A user-defined operator with the types of its operands.
     fn operator_signature(&self, oid: Oid) -> Option<String> {
-        let SessionSettings { routines, search_path, .. } = self.settings;
-        let operator = &routines.operator(oid)?.signature;
+        let operator = &self.settings.routines.operator(oid)?.signature;
         let mut types: Vec<String> =
             operator.parameters.iter().map(|it| self.parameter_type(&it.ty)).collect();
         if types.len() == 1 {
             types.insert(0, "NONE".to_owned());
         }
-        let name = match search_path.contains(&operator.schema) {
+        Some(format!("{}({})", self.operator_symbol(oid)?, types.join(",")))
+    }
+
+    /// The symbol of a user-defined operator, with its schema if the search path lacks that.
+    fn operator_symbol(&self, oid: Oid) -> Option<String> {
+        let SessionSettings { routines, search_path, .. } = self.settings;
+        let operator = &routines.operator(oid)?.signature;
+        Some(match search_path.contains(&operator.schema) {
             true => operator.name.clone(),
             false => format!("{}.{}", quote_ident(&operator.schema), operator.name),
-        };
-        Some(format!("{name}({})", types.join(",")))
+        })
     }
 
     fn parameter_type(&self, ty: &RoutineType) -> String {

@@ -16,7 +16,7 @@ use catalog::state::changes::Change;
 use common::composites::{relation_of_row_type, row_type_oids};
 use common::definitions::{Stored, StoredTree};
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{FIRST_USER_OID, Oid};
 use executor::session::SessionState;
 use functions::context::SessionSettings;
 use printer::Printer;
@@ -99,7 +99,10 @@ fn concerned(state: &CatalogState, changed: &[ChangedObject]) -> Vec<Arc<Routine
         }
     };
     for object in changed.iter().filter(|it| matches!(it.fate, Fate::Altered | Fate::Dropped)) {
-        if object.class == "pg_namespace" && object.fate == Fate::Altered {
+        // The catalog does not index the mentions of the first `public` schemas.
+        if object.class == "pg_namespace"
+            && (object.fate == Fate::Altered || object.oid < FIRST_USER_OID)
+        {
             state.routines().for_each(&mut add);
         }
         let (row, rows) = row_type_oids(object.oid);

@@ -12,7 +12,7 @@ use catalog::state::changes::{Change, RoleChange};
 use common::composites::row_type_oids;
 use common::definitions::Stored;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{FIRST_USER_OID, Oid};
 use executor::session::SessionState;
 use types::text::quoting::quote_ident;
 
@@ -34,7 +34,9 @@ pub(crate) fn drop_naming(
         for object in gone.iter().copied().filter(|oid| sought.insert(*oid)) {
             let forms = forms_of(context, object);
             let names_it = |stored: &Stored| names(stored, &forms, context);
-            let found = forms.iter().flat_map(|oid| users(context, Some(*oid), &names_it));
+            // The catalog does not index the mentions of the first `public` schemas.
+            let indexed = |oid: Oid| (oid >= FIRST_USER_OID).then_some(oid);
+            let found = forms.iter().flat_map(|oid| users(context, indexed(*oid), &names_it));
             let found: Vec<_> = found
                 .filter(|(oid, _, caller)| !gone.contains(oid) && stays(caller, &gone, changes))
                 .collect();

@@ -24,15 +24,15 @@ pub(crate) fn stored_default(
     ty: SqlType,
     context: &DdlContext,
 ) -> Result<Stored, Report> {
-    let names_object = !ty.is_array
-        && matches!(
-            ty.scalar,
-            Scalar::Regproc
-                | Scalar::Regprocedure
-                | Scalar::Regoperator
-                | Scalar::Regnamespace
-                | Scalar::Regcollation
-        );
+    let names_object = match ty.scalar {
+        Scalar::Regproc
+        | Scalar::Regprocedure
+        | Scalar::Regoperator
+        | Scalar::Regnamespace
+        | Scalar::Regcollation => !ty.is_array || ty.alias.is_none(),
+        Scalar::Regclass | Scalar::Regtype | Scalar::Regoper => ty.alias.is_none(),
+        _ => false,
+    };
     let tree = match ty == Scalar::Regclass.into() && matches!(expr.kind, Kind::Literal(_)) {
         true => with_oids(&expr.clone().cast(stored_expression::regclass()), context)?,
         false if names_object && expr.as_string().is_some() => {

@@ -4,15 +4,16 @@ use binder::Binder;
 use binder::expr::collation::named_collation;
 use binder::schema::NoCatalog;
 use catalog::objects::Column;
-use catalog::objects::routines::RoutineKind;
+use common::datum::Datum;
 use common::definitions::Stored;
 use common::error::Report;
-use common::ids::{FIRST_USER_OID, Oid};
+use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::types::{Scalar, SqlType};
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve::function_exists;
 use printer::Printer;
-use schema::built_in::functions::is_built_in_operator;
+use schema::built_in::functions::{by_name, is_built_in_operator, operators};
 use schema::built_in::lookup;
 use schema::built_in::pg_type::type_oid;
 use schema::names::split;
@@ -22,6 +23,8 @@ use syntax::ast::{Argument, Expr, Kind, Literal, ObjectName, OperatorName, TypeN
 use syntax::parse::{parse_routine_name, parse_type};
 use syntax::statement::operator_and_cast::OperatorSignature;
 use syntax::statement::routine::RoutineWord;
+use types::value::text_input;
+use types::value::text_output::to_text;
 
 use crate::lookup::context::DdlContext;
 use crate::lookup::signatures::{find_operator, find_routine};
@@ -86,25 +89,101 @@ fn named_by(text: &str, ty: &str, context: &DdlContext) -> Option<Oid> {
             let found = find_routine(context, RoutineWord::Routine, &name).ok()?;
             let is_hidden = name.name.single().is_some()
                 && function_exists(&found.name, settings.types.extensions());
-            // The printer would list the OUT arguments of a procedure in its signature.
-            let can_be_printed = found.kind != RoutineKind::Procedure
-                || found.inputs().count() == found.arguments.len();
             let fits = match name.arguments {
-                Some(_) => ty == "regprocedure" && can_be_printed,
+                Some(_) => ty == "regprocedure",
                 None => ty == "regproc",
             };
             (fits && !is_hidden).then_some(found.oid)
         }
+        "regoper" => only_operator_named(text, context),
         "regoperator" => operator_named(text, context),
         "regnamespace" => {
             let [name] = <[String; 1]>::try_from(split(text).ok()?).ok()?;
-            let schema = state.schema_named(&name).filter(|it| it.owner.is_none())?;
-            Some(schema.oid).filter(|oid| *oid >= FIRST_USER_OID)
+            state.schema_named(&name).filter(|it| it.owner.is_none()).map(|it| it.oid)
         }
         "regcollation" => {
             let found = named_collation(&ObjectName::new(split(text).ok()?), settings).ok()?;
             Some(found.definition().oid).filter(|oid| state.collation(*oid).is_some())
         }
+        _ => None,
+    }
+}
+
+/// The object, built-in or not, that an element of an array of such a type names.
+fn element_named(text: &str, ty: &str, context: &DdlContext) -> Option<Oid> {
+    let settings = &context.settings;
+    named_by(text, ty, context).or_else(|| match ty {
+        "regclass" => relation_named(text, context).ok()?,
+        "regtype" => {
+            let named = binder::expr::type_name::sql_type(&parse_type(text).ok()?, settings);
+            Some(named.ok()?.oid())
+        }
+        "regproc" => by_name(text).ok()?,
+        "regnamespace" => {
+            let [name] = <[String; 1]>::try_from(split(text).ok()?).ok()?;
+            lookup::schema_named(&context.state, &name).filter(|_| lookup::schema_exists(&name))
+        }
+        "regcollation" => {
+            let found = named_collation(&ObjectName::new(split(text).ok()?), settings);
+            Some(found.ok()?.definition().oid)
+        }
+        _ => None,
+    })
+}
+
+/// The text of an array of `regclass` or a relative, with oids in place of names; `None` if one of
+/// the names has to be looked up when the definition runs.
+fn array_with_oids(text: &str, ty: &str, context: &DdlContext) -> Option<String> {
+    let (texts, format) = (SqlType::array_of(Scalar::Text.into()), &context.settings.format);
+    let Datum::Array(names) = text_input::parse(text, texts, format).ok()? else { return None };
+    let oids = names.try_map(|element| match element {
+        Datum::Text(name) if name != "-" && name.parse::<u32>().is_err() => {
+            element_named(name, ty, context).map(|oid| Datum::Text(oid.to_string())).ok_or(())
+        }
+        other => Ok(other.clone()),
+    });
+    Some(to_text(&Datum::Array(oids.ok()?), texts, format))
+}
+
+/// Replaces the names with oids in a value that is cast to `ty`, or to an array of it.
+fn replace_names(value: &mut Expr, ty: &str, is_array: bool, context: &DdlContext) {
+    match &mut value.kind {
+        Kind::Literal(Literal::String(text)) => {
+            let replaced = match is_array {
+                true => array_with_oids(text, ty, context),
+                false => named_by(text, ty, context).map(|oid| oid.to_string()),
+            };
+            if let Some(replaced) = replaced {
+                *text = replaced;
+            }
+        }
+        Kind::Array(elements) if is_array => {
+            for element in elements {
+                let is_inner = matches!(element.kind, Kind::Array(_));
+                replace_names(element, ty, is_inner, context);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// The relation that a text names.
+fn relation_named(text: &str, context: &DdlContext) -> Result<Option<Oid>, Report> {
+    context.named(&relation_name(text)?, |state, schema, name| {
+        state.relation_named(schema, name).or_else(|| lookup::oid_of(state, schema, name))
+    })
+}
+
+/// The user-defined operator of a text such as `own.+`, if no other one has that name.
+fn only_operator_named(text: &str, context: &DdlContext) -> Option<Oid> {
+    let SessionSettings { routines, search_path, .. } = &context.settings;
+    let (schema, symbol) = match text.trim().rsplit_once('.') {
+        Some((schema, symbol)) => (split(schema).ok()?.pop(), symbol),
+        None => (None, text.trim()),
+    };
+    let is_hidden = schema.is_none() && operators().any(|it| it.symbol == symbol);
+    match routines.operators(search_path, schema.as_deref(), symbol).as_slice() {
+        [only] if !is_hidden => Some(only.signature.oid),
         _ => None,
     }
 }
@@ -143,20 +222,15 @@ fn with_oid(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
             if let Kind::Literal(Literal::String(text)) = &mut value.kind
                 && text.parse::<u32>().is_err()
             {
-                let found = context.named(&relation_name(text)?, |state, schema, name| {
-                    state
-                        .relation_named(schema, name)
-                        .or_else(|| lookup::oid_of(state, schema, name))
-                })?;
+                let found = relation_named(text, context)?;
                 found.iter().for_each(|oid| *text = oid.to_string());
             }
         }
-        Kind::Cast(value, ty) if !ty.is_array => {
-            if let Kind::Literal(Literal::String(text)) = &mut value.kind
-                && let Some(oid) = ty.built_in_name().and_then(|ty| named_by(text, ty, context))
+        Kind::Cast(value, ty) => {
+            if let Some(name) = ty.built_in_name().filter(|name| name.starts_with("reg"))
                 && context.state.all_speak(OBJECT_CONSTANTS_PROTOCOL)
             {
-                *text = oid.to_string();
+                replace_names(value, name, ty.is_array, context);
             }
         }
         Kind::Call(call) if is_of_sequence(&call.name) => {

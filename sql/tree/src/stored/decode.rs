@@ -142,6 +142,7 @@ impl Decoder<'_> {
                 | Scalar::Regtype
                 | Scalar::Regproc
                 | Scalar::Regprocedure
+                | Scalar::Regoper
                 | Scalar::Regoperator
                 | Scalar::Regnamespace
                 | Scalar::Regcollation,

@@ -14,6 +14,10 @@ use crate::change::Changer;
 use crate::expr::{Expr, Kind};
 use crate::query::{Column, Item, Query, RelationRef, Source, SourceKind};
 
+/// The schemas `public` of the first three databases. They have oids of the system, but users can
+/// rename, drop and copy them.
+const FIRST_SCHEMAS: [u32; 3] = [2200, 2201, 2202];
+
 /// An expression over these rows.
 pub fn encode(mut root: Expr, rows: &[Arc<Item>]) -> Result<Stored, Report> {
     crate::height::check_printed(&root)?;
@@ -95,6 +99,10 @@ impl Encoder<'_> {
                 add(&mut self.classes, Oid(*oid));
                 Datum::Oid(self.object(Oid(*oid)).0)
             }
+            (Datum::Oid(oid), Scalar::Regnamespace) if FIRST_SCHEMAS.contains(oid) => {
+                add(&mut self.named, Oid(*oid));
+                Datum::Oid(FIRST_USER_OID.0 + add(&mut self.objects, Oid(*oid)) as u32)
+            }
             (
                 Datum::Oid(oid),
                 Scalar::Regconfig
@@ -102,6 +110,7 @@ impl Encoder<'_> {
                 | Scalar::Regtype
                 | Scalar::Regproc
                 | Scalar::Regprocedure
+                | Scalar::Regoper
                 | Scalar::Regoperator
                 | Scalar::Regnamespace
                 | Scalar::Regcollation,
