@@ -127,6 +127,15 @@ pub(crate) fn definition(system: &SystemContext, routine: &Routine) -> String {
         let _ = writeln!(out, " {setting}");
     }
     let tag = format!("${}$", word.to_lowercase());
-    let _ = writeln!(out, "AS {tag}{}{tag}", routine.body);
+    let body = standard_body(routine).unwrap_or_else(|| format!("AS {tag}{}{tag}", routine.body));
+    let _ = writeln!(out, "{body}");
     out
+}
+
+/// As `pg_get_function_sqlbody` answers. pg_dump writes this in place of a string, so a restore
+/// records again what the body depends on.
+pub(crate) fn standard_body(routine: &Routine) -> Option<String> {
+    let statements = routine.body.trim();
+    let end = if statements.ends_with(';') { "" } else { ";" };
+    (!routine.resolved.is_empty()).then(|| format!("BEGIN ATOMIC\n {statements}{end}\nEND"))
 }

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use binder::dependencies::{changed_columns, columns_used};
-use catalog::objects::ViewQuery;
 use catalog::objects::routines::Routine;
 use catalog::state::CatalogState;
 use catalog::state::changed_objects::{ChangedObject, Fate, changed_objects};
@@ -19,8 +18,7 @@ use common::error::Report;
 use common::ids::{FIRST_USER_OID, Oid};
 use executor::session::SessionState;
 use functions::context::SessionSettings;
-use printer::Printer;
-use schema::schema_view::{SchemaView, query_info};
+use schema::schema_view::SchemaView;
 use tree::Kind;
 use tree::stored::decode;
 use types::text::quoting::quote_ident;
@@ -140,14 +138,7 @@ impl Catalog {
 
     /// The trees of a body as SQL that means the same under every search path.
     fn text(&self, routine: &Routine) -> Option<String> {
-        let (view, settings) = (self.view.as_ref(), &self.neutral.settings);
-        let mut texts = Vec::new();
-        for stored in &routine.resolved {
-            let info = query_info(&ViewQuery { definition: stored.clone(), uses: Vec::new() });
-            let query = binder::bind_view(&info, view, settings).ok()?.intact().ok()?;
-            texts.push(Printer::new(view, settings, false).view(&query, &[]));
-        }
-        Some(texts.join("\n"))
+        standard_body::printed(&routine.resolved, &self.view, &self.neutral.settings)
     }
 
     /// The columns that a body reads or assigns, as relation and attnum.

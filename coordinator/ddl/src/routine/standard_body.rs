@@ -6,16 +6,18 @@
 use std::ops::ControlFlow;
 
 use binder::Binder;
+use catalog::objects::ViewQuery;
 use catalog::objects::routines::Routine;
 use catalog::state::changes::Change;
 use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use executor::session::SessionState;
-use functions::context::ParameterTypes;
+use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve::function_exists;
 use functions::routines::RoutineType;
-use schema::schema_view::SchemaView;
+use printer::Printer;
+use schema::schema_view::{SchemaView, query_info};
 use syntax::ast::visit::changing::{Node as _, Visitor, walk_expr, walk_query, walk_source};
 use syntax::ast::{Expr, Ident, Kind, ObjectName, Query, Source, SourceKind, TypeName};
 use syntax::parse::parse_statements;
@@ -36,8 +38,37 @@ pub(super) async fn record(session: &SessionState, routine: &Routine) -> Result<
     }
     let found = trees(routine.oid, &routine.body, &session.view(), &DdlContext::of(session));
     let Some(resolved) = found.filter(|all| !all.is_empty()) else { return Ok(()) };
-    let change = Change::PutRoutine(Box::new(Routine { resolved, ..routine.clone() }));
+    let body = for_any_path(session, routine, &resolved).unwrap_or_else(|| routine.body.clone());
+    let change = Change::PutRoutine(Box::new(Routine { body, resolved, ..routine.clone() }));
     propose_now(session, &[change]).await
+}
+
+/// Another text with the same trees, for a body that needs a search path, as `nextval('own')` does.
+/// A restore has no search path.
+fn for_any_path(session: &SessionState, routine: &Routine, resolved: &[Stored]) -> Option<String> {
+    let (view, mut neutral) = (session.view(), DdlContext::of(session));
+    neutral.settings = neutral.settings.for_definition();
+    if trees(routine.oid, &routine.body, &view, &neutral).is_some() {
+        return None;
+    }
+    // The schema of temporary objects has another name in each session.
+    let body = printed(resolved, &view, &neutral.settings).filter(|it| !it.contains("pg_temp"))?;
+    (trees(routine.oid, &body, &view, &neutral)? == resolved).then_some(body)
+}
+
+/// The trees of a body as SQL.
+pub(crate) fn printed(
+    resolved: &[Stored],
+    view: &SchemaView,
+    settings: &SessionSettings,
+) -> Option<String> {
+    let mut texts = Vec::new();
+    for stored in resolved {
+        let info = query_info(&ViewQuery { definition: stored.clone(), uses: Vec::new() });
+        let query = binder::bind_view(&info, view, settings).ok()?.intact().ok()?;
+        texts.push(Printer::new(view, settings, false).view(&query, &[]));
+    }
+    Some(texts.join("\n"))
 }
 
 /// The statements of a body of this routine; `None` if one of them cannot be bound.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use catalog::objects::operators::CastMethod;
 use catalog::objects::{Generated, IndexScope, Table, ViewQuery};
-use common::composites::row_type_oids;
+use common::composites::{relation_of_row_type, row_type_oids};
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::ids::{FIRST_USER_OID, Oid};
@@ -68,6 +68,7 @@ pub(crate) fn pg_depend(reading: &Reading<'_>) -> Vec<Row> {
     rows.extend(of_columns_and_triggers(reading, class));
     rows.extend(of_row_types(reading, class));
     rows.extend(of_routines(reading, class));
+    rows.extend(of_bodies(reading, class));
     rows.extend(on_primary_keys(reading, class));
     rows
 }
@@ -242,6 +243,37 @@ fn of_routines(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
     for cast in reading.catalog.casts() {
         let of = if let CastMethod::Function(of) = cast.method { vec![of] } else { Vec::new() };
         add((class("pg_cast"), cast.oid), vec![cast.from.oid(), cast.to.oid()], of);
+    }
+    rows
+}
+
+/// What the bodies in RETURN or BEGIN ATOMIC form use.
+fn of_bodies(reading: &Reading<'_>, class: impl Fn(&str) -> Oid) -> Vec<Row> {
+    let catalog = reading.catalog;
+    let target = |object: Oid| {
+        let relation = relation_of_row_type(object).unwrap_or(object);
+        if objects::listed(catalog, relation).is_some() {
+            Some(("pg_class", relation))
+        } else if catalog.routine(object).is_some() {
+            Some(("pg_proc", object))
+        } else if catalog.operator(object).is_some() {
+            Some(("pg_operator", object))
+        } else if catalog.collation(object).is_some() {
+            Some(("pg_collation", object))
+        } else {
+            user_type(reading, object).map(|ty| ("pg_type", ty))
+        }
+    };
+    let mut rows = Vec::new();
+    for routine in catalog.routines() {
+        let used = routine.resolved.iter().flat_map(|stored| match stored {
+            Stored::Tree(tree) => tree.objects.clone(),
+            Stored::Text(_) => Vec::new(),
+        });
+        let used: BTreeSet<_> = used.filter(|it| *it != routine.oid).filter_map(target).collect();
+        for (within, on) in used {
+            rows.push(dependency((class("pg_proc"), routine.oid), (class(within), on, 0), "n"));
+        }
     }
     rows
 }
