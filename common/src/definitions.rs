@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::ids::{Oid, REFERENCE};
@@ -17,8 +17,15 @@ use crate::ids::{Oid, REFERENCE};
 #[serde(untagged)]
 pub enum Stored {
     /// SQL in which objects are [`Oid::reference`]s, as formats 1 to 13 have it.
-    Text(String),
+    Text(#[serde(serialize_with = "serialize_text")] String),
     Tree(Arc<StoredTree>),
+}
+
+/// The name by which a serializer tells a [`Stored::Text`] from other strings. It is not written.
+pub const DEFINITION_TEXT: &str = "DefinitionText";
+
+fn serialize_text<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_newtype_struct(DEFINITION_TEXT, text)
 }
 
 /// An encoded tree, with what it refers to.

@@ -14,6 +14,7 @@ use common::ids::Oid;
 
 use crate::error::CatalogError;
 use crate::objects::databases::{Database, POSTGRES, TEMPLATE0, TEMPLATE1};
+use crate::objects::routines::Routine;
 use crate::objects::{Comment, Schema, Table};
 use crate::state::changes::{Change, RoleChange};
 use crate::state::contents::Contents;
@@ -170,7 +171,9 @@ impl CatalogState {
         for routine in
             routines.values().filter(|routine| !self.is_temporary_or_missing(routine.schema))
         {
-            changes.push(Change::PutRoutine(Box::new(own.renumbered(&**routine)?)));
+            let mut copy: Routine = own.renumbered(&**routine)?;
+            copy.body = own.renumbered_source(&routine.body, &routine.resolved);
+            changes.push(Change::PutRoutine(Box::new(copy)));
         }
         for operator in operators.values() {
             changes.push(Change::PutOperator(own.renumbered(&**operator)?));

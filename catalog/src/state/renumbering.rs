@@ -2,13 +2,14 @@
 //!
 //! An object is written as it is sent, and read again; on the way every number of an object, a key
 //! space or a partition becomes another one, the same everywhere. So no definition needs to know
-//! of it. In texts, numbers follow the mark of [`Oid::reference`], and as
-//! `'16390'::regclass`.
+//! of it. In a definition that is a text, numbers follow the mark of [`Oid::reference`], or are
+//! written as `'16390'::regclass`. All other strings are the user's, and stay as they are.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
 
 use common::composites::{relation_of_row_type, row_type_oids};
+use common::definitions::{DEFINITION_TEXT, Stored};
 use common::ids::{FIRST_USER_OID, Oid};
 use serde::de::DeserializeOwned;
 use serde::ser::{
@@ -86,6 +87,13 @@ impl Numbers {
         given.next - 1
     }
 
+    /// SQL that is kept beside its `definitions`, with new numbers in their `regclass` constants.
+    pub(crate) fn renumbered_source(&self, text: &str, definitions: &[Stored]) -> String {
+        let classes: Vec<u64> =
+            definitions.iter().flat_map(Stored::classes).map(|oid| u64::from(oid.0)).collect();
+        mapped_text(text, &|old| if classes.contains(&old) { self.renumber(old) } else { old })
+    }
+
     /// A value with new numbers.
     pub(crate) fn renumbered<T: Serialize + DeserializeOwned>(
         &self,
@@ -114,7 +122,7 @@ pub(crate) fn mentioned(value: &impl Serialize) -> Vec<Oid> {
 /// What becomes of each number.
 type Mapping<'a> = &'a dyn Fn(u64) -> u64;
 
-/// A text with new numbers.
+/// The SQL of a definition with new numbers.
 fn mapped_text(text: &str, numbers: Mapping<'_>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -144,15 +152,15 @@ struct Part<'a, T: ?Sized> {
 
 impl<T: Serialize + ?Sized> Serialize for Part<'_, T> {
     fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
-        self.value.serialize(Writer { inner, numbers: self.numbers, is_number: false })
+        self.value.serialize(Writer { inner, numbers: self.numbers, within: "" })
     }
 }
 
 struct Writer<'a, S> {
     inner: S,
     numbers: Mapping<'a>,
-    /// What comes is the inside of one of [`NUMBERS`].
-    is_number: bool,
+    /// The name of the newtype whose inside comes next, or an empty one.
+    within: &'static str,
 }
 
 struct Parts<'a, S> {
@@ -210,7 +218,7 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
     }
 
     fn serialize_u32(self, value: u32) -> Result<S::Ok, S::Error> {
-        if !self.is_number {
+        if !NUMBERS.contains(&self.within) {
             return self.inner.serialize_u32(value);
         }
         self.inner.serialize_u32(
@@ -219,10 +227,14 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
     }
 
     fn serialize_u64(self, value: u64) -> Result<S::Ok, S::Error> {
-        self.inner.serialize_u64(if self.is_number { (self.numbers)(value) } else { value })
+        let is_number = NUMBERS.contains(&self.within);
+        self.inner.serialize_u64(if is_number { (self.numbers)(value) } else { value })
     }
 
     fn serialize_str(self, value: &str) -> Result<S::Ok, S::Error> {
+        if self.within != DEFINITION_TEXT {
+            return self.inner.serialize_str(value);
+        }
         self.inner.serialize_str(&mapped_text(value, self.numbers))
     }
 
@@ -253,7 +265,7 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
         name: &'static str,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
-        value.serialize(Writer { is_number: NUMBERS.contains(&name), ..self })
+        value.serialize(Writer { within: name, ..self })
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -355,7 +367,15 @@ mod tests {
             .to_owned();
         let expected = "select '20001', nextval('50001'::regclass) from \u{1}50002 where a = '''' \
                         or b = 'x\u{1}'";
-        assert_eq!(numbers.renumbered(&text).unwrap(), expected);
+        assert_eq!(numbers.renumbered(&text).unwrap(), text);
+        let definition = |sql: &str| -> Stored {
+            rmp_serde::from_slice(&rmp_serde::to_vec(sql).unwrap()).unwrap()
+        };
+        assert_eq!(numbers.renumbered(&definition(&text)).unwrap(), definition(expected));
+        assert_eq!(
+            rmp_serde::to_vec(&definition(&text)).unwrap(),
+            rmp_serde::to_vec(&text).unwrap()
+        );
         assert_eq!(numbers.next(), 50_003);
     }
 }

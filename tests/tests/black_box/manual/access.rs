@@ -139,6 +139,43 @@ fn the_rows_of_a_copied_template_name_the_objects_of_the_copy() {
     assert_eq!(found.as_deref(), Some("tnamedpg_class"));
 }
 
+#[test]
+fn a_copy_of_a_template_keeps_texts_that_look_like_constants() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = Partita::start(directory.path(), 1).unwrap();
+    let mut client = Client::connect(server.address()).unwrap();
+    client.execute("CREATE TABLE t (v int)").unwrap();
+    let oid = client.value("SELECT 't'::regclass::oid").unwrap().unwrap();
+    let text = format!("'{oid}'::regclass");
+    let setup = [
+        format!("COMMENT ON TABLE t IS $${text}$$"),
+        format!("CREATE TYPE label AS ENUM ($${text}$$)"),
+        format!("CREATE FUNCTION f() RETURNS text LANGUAGE sql AS $f$SELECT $${text}$$::text$f$"),
+        format!("ALTER TABLE t ADD said text DEFAULT $${text}$$"),
+        format!("CREATE VIEW shown AS SELECT {text} AS r"),
+        format!("CREATE FUNCTION named() RETURNS regclass LANGUAGE sql RETURN {text}"),
+        "INSERT INTO t VALUES (1)".to_owned(),
+        "CREATE DATABASE copied TEMPLATE postgres".to_owned(),
+    ];
+    for statement in &setup {
+        client.execute(statement).unwrap();
+    }
+
+    let address = Address { database: "copied".to_owned(), ..server.address().clone() };
+    let mut copy = Client::connect(&address).unwrap();
+    for query in [
+        "SELECT obj_description('t'::regclass, 'pg_class')",
+        "SELECT enum_first(NULL::label)::text",
+        "SELECT f()",
+        "SELECT said FROM t",
+    ] {
+        assert_eq!(copy.value(query).unwrap().as_deref(), Some(text.as_str()), "{query}");
+    }
+    for query in ["SELECT r::text FROM shown", "SELECT named()::text"] {
+        assert_eq!(copy.value(query).unwrap().as_deref(), Some("t"), "{query}");
+    }
+}
+
 struct Fixture {
     _server: Partita,
     client: Client,
