@@ -3,12 +3,14 @@
 //!
 //! There is one file for each kind of object that others depend on: relations, columns, unique
 //! keys, routines and types. `constant_dependents` has the definitions that only name an object,
-//! and `body_dependents` the routines whose bodies use one.
+//! `body_dependents` the routines whose bodies use one, and `field_dependents` the constants that
+//! depend on the type of a field.
 
 pub(crate) mod body_dependents;
 pub(crate) mod column_dependents;
 pub(crate) mod constant_dependents;
 pub(crate) mod extension_dependents;
+pub(crate) mod field_dependents;
 pub(crate) mod key_dependents;
 pub(crate) mod relation_dependents;
 pub(crate) mod routine_dependents;

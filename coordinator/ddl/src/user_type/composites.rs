@@ -20,6 +20,7 @@ use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::table_locks::locked;
 use crate::definition::draft;
+use crate::dependency::field_dependents::Retyped;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::columns::check_column_count;
 use crate::lookup::context::DdlContext;
@@ -177,7 +178,10 @@ fn apply(
                 );
                 return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
-            definition.attributes[at] = attribute(context, new)?;
+            let changed = attribute(context, new)?;
+            Retyped { rows: &[ty.oid], field: &changed.name, to: changed.ty }
+                .refuse_constants(context)?;
+            definition.attributes[at] = changed;
         }
         AttributeChange::Rename { name, to } => {
             let at = position(definition, name).ok_or_else(|| {

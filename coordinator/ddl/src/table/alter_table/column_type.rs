@@ -7,6 +7,7 @@ use binder::expr::type_name;
 use binder::expr::type_name::named_type;
 use catalog::objects::{Column, Generated, Table, View};
 use common::collations::Collation;
+use common::composites::row_type_oids;
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::error::{Report, SqlError};
@@ -21,6 +22,7 @@ use crate::change::proposal::redefine;
 use crate::definition::draft::refuse_pseudo_type;
 use crate::definition::foreign_key;
 use crate::dependency::column_dependents::{reads, server_uses};
+use crate::dependency::field_dependents::Retyped;
 use crate::dependency::relation_dependents::{policies_reading, rules_using};
 use crate::expression::retyping;
 use crate::expression::stored_expression::{unqualified, with_oids};
@@ -89,6 +91,8 @@ pub(in crate::table) async fn bind(
             refuse_partition_key(member, name, "alter")?;
             context.refuse_used_rows(member)?;
         }
+        let rows: Vec<Oid> = tables.iter().map(|table| row_type_oids(table.oid).0).collect();
+        Retyped { rows: &rows, field: name, to: ty }.refuse_constants(&context)?;
         let tables = tables.iter().map(|table| table.oid).collect();
         conversions.push(Conversion { tables, column: name.clone(), ty, domain, collation, value });
     }
