@@ -19,6 +19,8 @@ use pgwire::messages::data::ParameterDescription;
 use pgwire::messages::extendedquery::{CloseComplete, Parse, ParseComplete};
 use schema::target_table::check_parameters;
 use syntax::parse::ParsedStatement;
+use syntax::statement::Statement;
+use syntax::statement::copy::CopyFile;
 use types::error::ValueError;
 use types::system::object_names;
 use types::value::{binary, text_input};
@@ -244,7 +246,8 @@ impl Client {
             None => {}
         }
         let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
-        let request = Request::Extended { max_rows, is_last: self.connection.next_is(SYNC) };
+        let is_last = self.connection.next_is(SYNC) && !ignores_sync(&portal.prepared);
+        let request = Request::Extended { max_rows, is_last };
         let result = self.answer(&mut portal, request, None).await;
         if result.is_ok() {
             self.portals.insert(name, portal);
@@ -271,6 +274,14 @@ impl Client {
         self.connection.put(&PgWireBackendMessage::CloseComplete(CloseComplete::new()));
         Ok(())
     }
+}
+
+/// COPY FROM STDIN ignores a Sync before the end of its data, so it commits at a later one.
+fn ignores_sync(prepared: &Prepared) -> bool {
+    matches!(
+        &*prepared.statement.tree,
+        Statement::Copy(copy) if copy.is_from && copy.file == CopyFile::Client
+    )
 }
 
 fn no_portal(name: &str) -> Report {

@@ -257,6 +257,33 @@ fn an_endless_copy_whose_client_goes_away_leaves_nothing() {
 }
 
 #[test]
+fn an_extended_copy_commits_at_the_sync_after_its_data() {
+    let server = Server::start();
+    let mut client = server.connect();
+    client.execute("CREATE TABLE piped (a int)").unwrap();
+    let run = |statement: &str, messages: &mut BytesMut| {
+        frontend::parse("", statement, [], messages).unwrap();
+        messages.put_slice(&tests::client::raw::message(b'B', &[0; 8]));
+        frontend::execute("", 0, messages).unwrap();
+    };
+    for (next, count) in [(Some("SELECT 1 / 0"), "0"), (Some("SELECT 1"), "1"), (None, "2")] {
+        let mut messages = BytesMut::new();
+        run("COPY piped FROM STDIN", &mut messages);
+        frontend::sync(&mut messages);
+        frontend::CopyData::new(b"1\n".as_slice()).unwrap().write(&mut messages);
+        frontend::copy_done(&mut messages);
+        if let Some(next) = next {
+            run(next, &mut messages);
+        }
+        frontend::sync(&mut messages);
+        let answer = answer_to(server.started(), messages);
+        assert!(answer.windows(7).any(|part| part == b"COPY 1\0"), "{next:?}");
+        assert_eq!(answer.windows(6).filter(|part| *part == b"Z\0\0\0\x05I").count(), 1);
+        assert_eq!(client.value("SELECT count(*) FROM piped").unwrap().as_deref(), Some(count));
+    }
+}
+
+#[test]
 fn copy_skips_rows_with_bad_values_on_request_and_nothing_else() {
     let (server, directory) = (Server::start(), tempfile::tempdir().unwrap());
     let mut client = server.connect();
