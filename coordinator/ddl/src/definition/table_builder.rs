@@ -116,6 +116,11 @@ impl<'a> TableBuilder<'a> {
             table.checks.push(check);
         }
         let mut new = NewTable { table, indexes: Vec::new(), maps: vec![map], sequences };
+        // Beside a deferrable key, ON CONFLICT depends on the order of the keys' oids. PostgreSQL
+        // creates the primary key first.
+        if draft.uniques.iter().any(|unique| unique.timing.is_some()) {
+            draft.uniques.sort_by_key(|unique| !unique.is_declared_primary());
+        }
         for unique in std::mem::take(&mut draft.uniques) {
             self.unique(&mut new, unique, IndexState::Ready)?;
         }

@@ -78,6 +78,15 @@ impl<'a> UniqueKey<'a> {
         Ok(all)
     }
 
+    /// Whether it was created before an index.
+    pub fn is_older_than(&self, other: Oid) -> bool {
+        match &self.by {
+            EnforcedBy::TableKey => self.target.key_constraint.is_none_or(|oid| oid < other),
+            EnforcedBy::Global(sync) => sync.index.oid < other,
+            EnforcedBy::Local(index, _) => index.oid < other,
+        }
+    }
+
     /// Locks the slot of a stored row; returns the key of the row that already has it.
     pub async fn lock(
         &self,
@@ -284,23 +293,27 @@ async fn duplicated_among(
     Ok(Some(ShownKey { columns: index_names(state, table, index), values }))
 }
 
-/// ON CONFLICT cannot go by keys that may be there twice for a while: 55000.
-pub fn refuse_deferrable(target: &TargetTable, arbiter: Option<Oid>) -> Result<(), Report> {
+/// The oldest index of a deferrable constraint among the arbiters of ON CONFLICT. PostgreSQL tries
+/// the arbiters in the order of their oids, and fails when it reaches this one.
+pub fn first_deferrable(table: &Table, arbiter: Option<Oid>) -> Option<Oid> {
     let is_asked = |unique: &&UniqueConstraint| {
         arbiter.is_none_or(|arbiter| unique.enforced_by == Enforcement::Index(arbiter))
     };
-    match target
-        .table
-        .uniques
-        .iter()
-        .filter(is_asked)
-        .any(|unique| target.table.timing_of(unique).is_some())
-    {
-        true => {
-            let message = "ON CONFLICT does not support deferrable unique constraints/exclusion \
-                           constraints as arbiters";
-            Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
-        }
-        false => Ok(()),
+    let asked = table.uniques.iter().filter(is_asked);
+    asked.filter(|unique| table.timing_of(unique).is_some()).map(index_oid).min()
+}
+
+/// The oid of a constraint's index. The table's own key has none, so the constraint stands for it.
+pub fn index_oid(unique: &UniqueConstraint) -> Oid {
+    match unique.enforced_by {
+        Enforcement::TableKey => unique.oid,
+        Enforcement::Index(index) => index,
     }
+}
+
+/// ON CONFLICT cannot go by keys that may be there twice for a while: 55000.
+pub fn deferrable_arbiter() -> Report {
+    let message = "ON CONFLICT does not support deferrable unique constraints/exclusion \
+                   constraints as arbiters";
+    Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }

@@ -33,7 +33,9 @@ use txn::transaction::Transaction;
 
 use self::do_update::DoUpdate;
 use crate::constraints::exclusion;
-use crate::constraints::unique_keys::{KeySlot, UniqueKey, refuse_deferrable};
+use crate::constraints::unique_keys::{
+    KeySlot, UniqueKey, deferrable_arbiter, first_deferrable, index_oid,
+};
 use crate::locks::lock_rows::lock_rows;
 use crate::read::local_rows::PlanInputs;
 use crate::routine_calls::answering;
@@ -176,6 +178,8 @@ struct Proposed<'a> {
     upsert: Upsert<'a>,
     member: &'a Member,
     arbiter: Option<Oid>,
+    /// The oldest deferrable arbiter. A row fails unless it conflicts in an older one.
+    deferrable: Option<Oid>,
     update: Option<DoUpdate<'a>>,
     /// How the rows that they collide with are locked. Both modes keep out other writers.
     mode: LockMode,
@@ -206,12 +210,17 @@ impl<'a> Proposed<'a> {
                 "ON CONFLICT DO UPDATE not supported with exclusion constraints",
             ));
         }
+        let deferrable = first_deferrable(&target.table, arbiter);
         let has_other_keys = !target.unique_indexes.is_empty()
+            || deferrable.is_some()
             || target.row_id.is_some()
             || target.table.uniques.iter().any(UniqueConstraint::is_exclusion);
-        let deciding = has_other_keys
+        let mut deciding = has_other_keys
             .then(|| UniqueKey::all(&session.state(), target, arbiter))
             .transpose()?;
+        if let (Some(keys), Some(deferrable)) = (&mut deciding, deferrable) {
+            keys.retain(|key| key.is_older_than(deferrable));
+        }
         let (row_ids, locked, inserted) = Default::default();
         let assigned: Vec<usize> = match &upsert.on_conflict.action {
             ConflictAction::Update { assignments, .. } => {
@@ -224,6 +233,7 @@ impl<'a> Proposed<'a> {
             upsert,
             member,
             arbiter,
+            deferrable,
             update,
             mode,
             deciding,
@@ -290,7 +300,6 @@ impl<'a> Proposed<'a> {
             return Ok(None);
         };
         self.upsert.checks.complete(session, member, &RowCheckKind::Inserted, &mut row).await?;
-        refuse_deferrable(&member.target, self.arbiter)?;
         let (key, stored) = self.row_ids.stored(session, &member.target, row).await?;
         if let Some(deciding) = &self.deciding {
             let row = (key, stored.as_slice());
@@ -336,10 +345,11 @@ impl<'a> Proposed<'a> {
             .await?;
             let transaction = unsent.transaction(session).await?;
             let Some(existing) = existing_row(transaction, deciding, slots, wait).await? else {
-                if self.update.is_none()
-                    && Box::pin(exclusion::keeps_out(session, target, self.arbiter, stored)).await?
-                {
+                if self.update.is_none() && Box::pin(self.is_excluded(session, stored)).await? {
                     return Ok(None);
+                }
+                if self.deferrable.is_some() {
+                    return Err(deferrable_arbiter());
                 }
                 return self.insert(session, key, stored, unsent, touched).await.map(Some);
             };
@@ -354,6 +364,28 @@ impl<'a> Proposed<'a> {
             return self.update(session, (existing, found), stored, unsent, touched).await;
         }
         Err(concurrent_change(false))
+    }
+
+    /// Whether an exclusion constraint among the arbiters keeps a stored row out.
+    async fn is_excluded(
+        &self,
+        session: &mut SessionState,
+        stored: &[Datum],
+    ) -> Result<bool, Report> {
+        let target = &self.member.target;
+        let Some(deferrable) = self.deferrable else {
+            return exclusion::keeps_out(session, target, self.arbiter, stored).await;
+        };
+        let indexes: Vec<Oid> =
+            exclusion::among(&target.table, self.arbiter).map(index_oid).collect();
+        for index in indexes {
+            if index < deferrable
+                && exclusion::keeps_out(session, target, Some(index), stored).await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Adds a stored row that conflicts with no other.
