@@ -349,6 +349,11 @@ pub struct WriteRequest {
     /// yet. Since protocol 10.
     #[serde(default)]
     pub leased: Vec<(RelationId, PartitionRef)>,
+    /// The snapshot that the transaction keeps. If a write takes a key that is free now but has a
+    /// row there, later reads of that key at this snapshot fail with 40001. A worker that does not
+    /// know the field answers them with the new row.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<Timestamp>,
 }
 
 /// The answer to a write.

@@ -40,6 +40,9 @@ pub enum WorkerError {
     /// See [`crate::locks::early_release`].
     #[error("could not serialize access because a concurrent update failed to commit")]
     DependencyFailed,
+    /// See [`crate::txn::hidden_rows`].
+    #[error("could not serialize access due to concurrent delete")]
+    HiddenRow,
     /// The versions of a snapshot are not kept any more.
     #[error("snapshot too old")]
     SnapshotTooOld,
@@ -105,7 +108,7 @@ impl SqlError for WorkerError {
             }
             Self::InDoubt => SqlState::IO_ERROR,
             Self::Serialization | Self::DependencyFailed => SqlState::SERIALIZATION_FAILURE,
-            Self::Repartitioned => SqlState::SERIALIZATION_FAILURE,
+            Self::Repartitioned | Self::HiddenRow => SqlState::SERIALIZATION_FAILURE,
             Self::SnapshotTooOld => SqlState::SNAPSHOT_TOO_OLD,
             Self::UnknownIndex(_) => SqlState::UNDEFINED_OBJECT,
             Self::ShutDown => SqlState::ADMIN_SHUTDOWN,
@@ -123,6 +126,10 @@ impl SqlError for WorkerError {
                 "Reason code: Canceled on identification as a pivot, during commit attempt."
                     .to_owned(),
             ),
+            Self::HiddenRow => Some(
+                "This transaction has reused the key of a row that its snapshot still sees."
+                    .to_owned(),
+            ),
             Self::Storage(e) => e.detail(),
             Self::Row(e) => e.detail(),
             Self::Key(e) => e.detail(),
@@ -134,7 +141,7 @@ impl SqlError for WorkerError {
     fn hint(&self) -> Option<String> {
         match self {
             Self::Deadlock { .. } => Some("See server log for query details.".to_owned()),
-            Self::Serialization | Self::DependencyFailed => {
+            Self::Serialization | Self::DependencyFailed | Self::HiddenRow => {
                 Some("The transaction might succeed if retried.".to_owned())
             }
             Self::InDoubt => Some("Check the worker's disk, then restart the worker.".to_owned()),

@@ -12,6 +12,7 @@
 //! - [`targets`]: what writers need of the catalog, kept for each of its states.
 //! - [`programs`]: the compiled statements of [`row_change`].
 //! - [`explicit_locks`]: the locks that a prepare saves because its writes do not imply them.
+//! - [`hidden_rows`]: the rows of a transaction's snapshot that its own writes hide.
 //! - [`validator`]: the read and write sets of serializable transactions that are committing.
 //!
 //! Operations:
@@ -32,6 +33,7 @@ pub(crate) mod closing;
 mod dependencies;
 pub(crate) mod explicit_locks;
 pub(crate) mod gone_coordinators;
+pub(crate) mod hidden_rows;
 pub(crate) mod participants;
 pub(crate) mod plan;
 pub(crate) mod programs;

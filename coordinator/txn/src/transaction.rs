@@ -144,6 +144,8 @@ pub struct Transaction {
     /// The log of the session's cursors, once it has steps of this transaction.
     moved: Option<Arc<MovedRows>>,
     serializable: Option<SerializableReads>,
+    /// See [`WriteRequest::snapshot`].
+    snapshot: Option<Timestamp>,
     /// A timestamp from before its commit was sent, which that cannot be below.
     commits_since: Timestamp,
     /// Whether schema changes follow its commit, so that the groups must remember that until then.
@@ -173,6 +175,7 @@ impl Transaction {
             inserted: InsertedRows::default(),
             moved: None,
             serializable: None,
+            snapshot: None,
             commits_since: Timestamp(id.0),
             has_schema_changes: false,
             ended: false,
@@ -182,6 +185,11 @@ impl Transaction {
     /// These reads are validated when it commits. Nothing may have been written yet.
     pub fn validate(&mut self, reads: Option<SerializableReads>) {
         self.serializable = reads;
+    }
+
+    /// Notes the snapshot at which all its statements read.
+    pub(crate) fn keep_snapshot(&mut self, snapshot: Timestamp) {
+        self.snapshot = Some(snapshot);
     }
 
     /// The groups that must prepare its writes; none when it has not written.
@@ -343,6 +351,11 @@ impl Transaction {
             .map(|write| write.row.clone().map(|row| FoundRow { version: Timestamp::MAX, row }))
     }
 
+    /// Whether the buffered writes of a row begin with its insert.
+    pub(crate) fn has_buffered_insert(&self, relation: RelationId, key: &[u8]) -> bool {
+        self.buffer.has_insert(relation, key)
+    }
+
     /// Notes that a lock has returned a row that may not be durable yet.
     pub fn note_dependency(&mut self) {
         self.has_dependencies = true;
@@ -434,6 +447,7 @@ impl Transaction {
                     stage,
                     is_serializable,
                     is_admitted,
+                    snapshot: self.snapshot,
                 },
             )
         });

@@ -63,6 +63,14 @@ impl Block {
         if let Some(transaction) = &mut self.transaction {
             transaction.validate(reads);
         }
+        self.note_snapshot();
+    }
+
+    /// Tells the work at which snapshot the block reads.
+    fn note_snapshot(&mut self) {
+        if let (Some(transaction), Some(snapshot)) = (&mut self.transaction, &self.snapshot) {
+            transaction.keep_snapshot(snapshot.at());
+        }
     }
 
     /// Tells the work whether a return to a savepoint could free locks that stand for reads.
@@ -207,7 +215,10 @@ impl TransactionBlock {
     /// Gives a block another snapshot, or none, as under READ COMMITTED; answers the one that it
     /// had.
     pub fn exchange_snapshot(&mut self, snapshot: Option<Arc<Snapshot>>) -> Option<Arc<Snapshot>> {
-        self.0.as_mut().and_then(|block| std::mem::replace(&mut block.snapshot, snapshot))
+        let block = self.0.as_mut()?;
+        let earlier = std::mem::replace(&mut block.snapshot, snapshot);
+        block.note_snapshot();
+        earlier
     }
 
     /// Where a read of one row reads: at the block's snapshot, or at the newest state.
@@ -383,6 +394,7 @@ impl TransactionBlock {
             transaction.validate(block.serializable_reads());
             block.transaction = Some(transaction);
             block.note_savepoints();
+            block.note_snapshot();
         }
         Ok(block.transaction.as_mut())
     }
@@ -396,6 +408,13 @@ impl TransactionBlock {
     pub fn shown_buffered(&self, relation: RelationId, key: &[u8]) -> Option<Option<FoundRow>> {
         let transaction = self.0.as_ref()?.transaction.as_ref();
         transaction.filter(|it| it.may_show_buffered())?.buffered(relation, key)
+    }
+
+    /// Whether a buffered insert may hide a row that the block's snapshot has under the same key.
+    pub fn may_hide_row(&self, relation: RelationId, key: &[u8]) -> bool {
+        let block = self.0.as_ref().filter(|block| block.snapshot.is_some());
+        let transaction = block.and_then(|block| block.transaction.as_ref());
+        transaction.is_some_and(|transaction| transaction.has_buffered_insert(relation, key))
     }
 
     /// Takes the work of a block that goes on without any.

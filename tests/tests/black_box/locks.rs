@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod hot_rows;
+mod reused_keys;
 mod sequences;
 mod visibility;
 

@@ -149,6 +149,7 @@ async fn writes_cross_the_network() {
         is_serializable: false,
         is_admitted: false,
         leased: Vec::new(),
+        snapshot: None,
     };
     let duplicate = WriteOutcome::Duplicate {
         at: (0, 1),

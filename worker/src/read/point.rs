@@ -73,6 +73,11 @@ impl Core {
     ) -> Result<Vec<Option<FoundRow>>> {
         let GetRequest { context, relation, partition, keys } = request;
         self.admit_reads(&context, relation, partition).await?;
+        self.refuse_hidden(
+            &context,
+            relation,
+            keys.iter().map(|key| (key.clone(), Some(after(key)))),
+        )?;
         let reader = self
             .run(relation, context.at, KeyReader::new(partition.shard, relation, context.own, keys))
             .await?;
@@ -131,6 +136,11 @@ impl Core {
         }
         let limit = usize::try_from(request.limit).unwrap_or(usize::MAX).min(RANGE_ROWS_MAX);
         let (relation, context) = (request.relation, request.context);
+        self.refuse_hidden(
+            &context,
+            relation,
+            std::iter::once((request.lo.clone(), request.hi.clone())),
+        )?;
         let mut response = self
             .run(
                 relation,

@@ -119,6 +119,8 @@ impl StorageScan {
                 PieceCursor::new(piece, &spec.access, whole(&piece.lo, &piece.hi), partitions);
             if spec.reverse { cursors.push_front(cursor) } else { cursors.push_back(cursor) }
         }
+        let ranges = pieces.iter().map(|piece| stored_bounds(piece, index.is_some()));
+        self.core.refuse_hidden(&context, index.unwrap_or(spec.storage), ranges)?;
         let columns = Columns::new(spec, schema)?;
         Ok(Scan {
             core: Arc::clone(&self.core),

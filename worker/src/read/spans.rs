@@ -17,11 +17,11 @@ use storage::{Engine, ReadOutcome, ScanEnd, ScanRange, View};
 
 use crate::core::Core;
 use crate::error::Result;
-use crate::index::entries::{PARTITION_PREFIX, partition_prefix, stored_key};
+use crate::index::entries::{PARTITION_PREFIX, partition_prefix, stored_key, with_prefix};
 use crate::maintenance::activity::Touched;
-use crate::read::is_other_row;
 use crate::read::own_rows::OwnRows;
 use crate::read::point::Reader;
+use crate::read::{after, is_other_row};
 
 /// A request that may touch more rows and spans than this is read away from the runtime's threads.
 const INLINE_ROWS: usize = 2_048;
@@ -83,6 +83,7 @@ impl Core {
                 touched,
             );
         }
+        self.refuse_hidden_spans(&request)?;
         drop(all);
         if let Some(nearest) = request.nearest.take() {
             return Box::pin(self.read_nearest(request, *nearest)).await;
@@ -111,6 +112,27 @@ impl Core {
         self.require_known(&context)?;
         Ok(reader.response)
     }
+
+    fn refuse_hidden_spans(&self, request: &ReadRequest) -> Result<()> {
+        let index = index_of(request.source);
+        let spans = request.lookups.iter().flatten();
+        let ranges = spans.map(|span| stored_bounds(span, index.is_some()));
+        self.refuse_hidden(&request.context, index.unwrap_or(request.relation), ranges)
+    }
+}
+
+/// The bounds of a span as stored keys. The keys of a local index begin with their partition.
+fn stored_bounds(span: &Span, is_index: bool) -> (Bytes, Option<Bytes>) {
+    let partition = span.partition.id;
+    let stored = |key: &Bytes| if is_index { with_prefix(partition, key) } else { key.clone() };
+    let lo = stored(&span.lo);
+    let hi = match &span.end {
+        SpanEnd::Key => Some(after(&lo)),
+        SpanEnd::Before(hi) => Some(stored(hi)),
+        SpanEnd::Open if is_index => successor(&partition_prefix(partition)),
+        SpanEnd::Open => None,
+    };
+    (lo, hi)
 }
 
 fn index_of(source: ReadSource) -> Option<RelationId> {

@@ -34,6 +34,7 @@ use crate::locks::writers::Writing;
 use crate::locks::{Held, LockKey, LockTable, Owner};
 use crate::sizes::SizeChange;
 use crate::txn::explicit_locks::ExplicitLocks;
+use crate::txn::hidden_rows::HiddenRows;
 use crate::txn::plan::Plan;
 use crate::txn::validator::{Entered, KeySets};
 
@@ -112,6 +113,7 @@ pub(crate) struct Participant {
     /// Raised when it shall be aborted, for the call that waits for a lock.
     pub(crate) aborting: Flag,
     pub(crate) dependencies: Mutex<Vec<Dependency>>,
+    pub(super) hidden: Mutex<HiddenRows>,
     /// The number of the client's session that it belongs to; 0 as long as no call has named it.
     session: AtomicI32,
     phase: Mutex<Phase>,
@@ -142,6 +144,7 @@ impl Participant {
             asking: tokio::sync::Mutex::default(),
             aborting: Flag::default(),
             dependencies: Mutex::default(),
+            hidden: Mutex::default(),
             session: AtomicI32::new(0),
             phase: Mutex::new(Phase::Open),
             phase_changed: Notify::new(),

@@ -70,6 +70,10 @@ impl Core {
         if plan.is_empty() {
             return Ok(WriteResponse::Written(Timestamp::MIN));
         }
+        let mut hidden = Vec::new();
+        if let Some(snapshot) = request.snapshot {
+            (plan, hidden) = Box::pin(self.find_hidden(plan, snapshot)).await?;
+        }
         self.assert_open(&participant);
         participant.set_written();
         if request.is_serializable {
@@ -81,6 +85,9 @@ impl Core {
         let frame = provisional(&participant, plan);
         let at = self.pipeline.submit(intermediate_job(&participant, frame)).await?;
         participant.add_sizes(at, sizes);
+        if let Some(snapshot) = request.snapshot {
+            participant.hidden.lock().add(snapshot, at, hidden);
+        }
         if let Some(places) = places {
             participant.with_held(|held| held.make_implicit(locks, &self.engine, places));
         }
@@ -96,6 +103,7 @@ impl Core {
         let (participant, _turn) = self.turn(transaction, 0, is_known).await?;
         participant.refuse_late(stage.saturating_sub(1))?;
         participant.set_undone(after, stage);
+        participant.hidden.lock().undo(after);
         let mut at = after;
         if participant.has_written() {
             let frame = vec![(TRANSACTIONS_SHARD, Record::Undo { transaction, after, at: STAMP })];

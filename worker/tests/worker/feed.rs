@@ -135,6 +135,7 @@ async fn transactions_are_fed_when_they_are_decided() {
         is_serializable: false,
         is_admitted: false,
         leased: Vec::new(),
+        snapshot: None,
     };
     first.write(write(open, part(1, 10))).await.unwrap();
     first.write(write(open, part(1, 20))).await.unwrap();
@@ -219,6 +220,7 @@ async fn an_index_that_takes_over_unfinished_entries_is_built() {
         is_serializable: false,
         is_admitted: false,
         leased: Vec::new(),
+        snapshot: None,
     };
     worker.write(request).await.unwrap();
     let first = cluster.index(&table, false, Some(Maintenance::Async)).await;

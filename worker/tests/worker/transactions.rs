@@ -55,6 +55,7 @@ pub(crate) async fn write(
             is_serializable: false,
             is_admitted: false,
             leased: Vec::new(),
+            snapshot: None,
         })
         .await
 }
@@ -156,6 +157,7 @@ async fn what_is_undone_was_never_written() {
         is_serializable: false,
         is_admitted: false,
         leased: Vec::new(),
+        snapshot: None,
     };
     cluster.worker(1).write(again).await.unwrap();
     let CommitResponse::Committed(_) =

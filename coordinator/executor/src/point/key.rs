@@ -6,12 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::ids::Timestamp;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use query::row_expression::RowExpression;
 use rpc::worker_api::{FoundRow, GetRequest};
 use schema::foreign_keys::as_integer;
+use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;
 use smallvec::SmallVec;
 
@@ -176,7 +178,10 @@ impl PointKey {
         if let Some(reads) = session.transaction.reads() {
             reads.add_key(group, partition, target.table.storage, &key);
         }
-        if let Some(own) = session.transaction.shown_buffered(target.table.storage, &key) {
+        let may_hide = session.transaction.may_hide_row(target.table.storage, &key);
+        if !may_hide
+            && let Some(own) = session.transaction.shown_buffered(target.table.storage, &key)
+        {
             crate::usage::count_lookup(target, partition, own.is_some());
             return Ok(own);
         }
@@ -193,7 +198,10 @@ impl PointKey {
         };
         // The owner waits for the commits that a buffered row depends on.
         let found = session.coordinator.leader(group)?.get(request).await?.pop().flatten();
-        crate::usage::count_lookup(target, partition, found.is_some());
+        if may_hide && found.as_ref().is_some_and(|row| row.version != Timestamp::MAX) {
+            return Err(concurrent_change(true));
+        }
+        crate::usage::count_lookup(target, partition, may_hide || found.is_some());
         stale.inspect(|at| cache.put(*at, target.table.storage, &key, found.as_ref()));
         Ok(session.transaction.buffered(target.table.storage, &key).unwrap_or(found))
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, RelationId};
-use rpc::worker_api::{PartitionRef, PartitionWrites, RowWrite};
+use rpc::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
 
 /// Writes that a buffer holds, and their bytes.
 const ROWS_MAX: usize = 64;
@@ -64,6 +64,14 @@ impl WriteBuffer {
         self.rows()
             .find(|row| row.relation == relation && row.write.key == key)
             .map(|row| &row.write)
+    }
+
+    /// Whether the earliest write of a key is an insert.
+    pub(super) fn has_insert(&self, relation: RelationId, key: &[u8]) -> bool {
+        self.rows()
+            .filter(|row| row.relation == relation && row.write.key == key)
+            .last()
+            .is_some_and(|row| row.write.precondition == Precondition::Absent)
     }
 
     /// Whether it has room for a write of that size.

@@ -33,6 +33,7 @@ impl Transaction {
                 is_serializable: false,
                 is_admitted: false,
                 leased: Vec::new(),
+                snapshot: None,
             };
             let answer = self.coordinator.leader(group)?.write(nothing).await;
             self.confirmation(group, answer.map(drop))

@@ -180,6 +180,7 @@ impl Transaction {
                 is_serializable: false,
                 is_admitted: false,
                 leased: Vec::new(),
+                snapshot: None,
             };
             async move { leader?.write(request).await.map(|_| known.set()) }
         });

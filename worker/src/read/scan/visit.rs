@@ -102,10 +102,16 @@ impl Visit<'_> {
     ) -> ControlFlow<()> {
         let found = stored_key(entry).and_then(|key| {
             let row = self.view.get(self.table, key, self.at, self.own)?;
-            let ReadOutcome::Row { version, .. } = &row else { return Ok((key, row)) };
-            let versions = (entry_version, *version);
-            let is_other = is_other_row(self.view, (self.table, key), self.at, versions)?;
-            Ok((key, if is_other { ReadOutcome::Missing } else { row }))
+            let version = match &row {
+                ReadOutcome::Row { version, .. } => *version,
+                // The reader may have deleted the other row again.
+                ReadOutcome::Missing => Timestamp::MAX,
+                ReadOutcome::Undecided(_) => return Ok((key, row)),
+            };
+            if is_other_row(self.view, (self.table, key), self.at, (entry_version, version))? {
+                return Err(WorkerError::HiddenRow);
+            }
+            Ok((key, row))
         });
         match found {
             Err(error) => {
