@@ -45,6 +45,7 @@ fn call_of(kind: &str) -> WorkerCall {
                 is_serializable: false,
                 is_admitted: false,
                 leased: Vec::new(),
+                snapshot: None,
             },
         },
         "commit" => WorkerCall::Commit {
