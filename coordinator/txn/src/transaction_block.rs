@@ -66,8 +66,12 @@ impl Block {
         self.note_snapshot();
     }
 
-    /// Tells the work at which snapshot the block reads.
+    /// Tells the work at which snapshot the block reads. Under READ COMMITTED a block has one only
+    /// while it reads or maintains an incremental view, and later writes must not carry that.
     fn note_snapshot(&mut self) {
+        if !self.modes.isolation.keeps_snapshot() {
+            return;
+        }
         if let (Some(transaction), Some(snapshot)) = (&mut self.transaction, &self.snapshot) {
             transaction.keep_snapshot(snapshot.at());
         }
@@ -412,9 +416,9 @@ impl TransactionBlock {
 
     /// Whether a buffered insert may hide a row that the block's snapshot has under the same key.
     pub fn may_hide_row(&self, relation: RelationId, key: &[u8]) -> bool {
-        let block = self.0.as_ref().filter(|block| block.snapshot.is_some());
-        let transaction = block.and_then(|block| block.transaction.as_ref());
-        transaction.is_some_and(|transaction| transaction.has_buffered_insert(relation, key))
+        self.snapshot().is_some()
+            && self.modes().is_some_and(|modes| modes.isolation.keeps_snapshot())
+            && self.work().is_some_and(|work| work.has_buffered_insert(relation, key))
     }
 
     /// Takes the work of a block that goes on without any.
