@@ -41,6 +41,8 @@ pub(super) struct Client {
     revision: Option<Revision>,
     /// An extended statement has failed: messages up to the next Sync are passed over.
     skipping: bool,
+    /// An Execute message is running COPY FROM STDIN.
+    pub(super) executes_copy: bool,
     /// How many the last statement has returned or changed.
     pub(super) rows: u64,
 }
@@ -60,6 +62,7 @@ impl Client {
             routes: None,
             revision: None,
             skipping: false,
+            executes_copy: false,
             rows: 0,
         };
         client.publish_settings();

@@ -24,6 +24,7 @@ use types::text::encodings::Charset;
 
 use crate::wire::client::Client;
 use crate::wire::connection::{ConnectionError, FLUSH_BYTES};
+use crate::wire::extended::SYNC;
 use crate::wire::guard::{Failure, Guard, shut_down};
 use crate::wire::messages::Incoming;
 use crate::wire::rows::ValueWriter;
@@ -105,6 +106,7 @@ impl Data {
 impl Client {
     /// COPY … FROM STDIN.
     pub(super) async fn copy_in(&mut self, mut copy: CopyIn) -> Result<(), Failure> {
+        let is_extended = std::mem::take(&mut self.executes_copy);
         if let Some(path) = copy.file.take() {
             return Box::pin(self.copy_from_file(copy, &path)).await;
         }
@@ -140,6 +142,10 @@ impl Client {
         }
         let count =
             guard.run(&mut self.connection, Box::pin(copy.finish(&mut self.session))).await?;
+        // Some drivers take the tag for success, and never read an error that follows it.
+        if is_extended && self.connection.next_is(SYNC) {
+            self.commit_implicit_block().await?;
+        }
         self.complete(Some(format!("COPY {count}")));
         Ok(())
     }

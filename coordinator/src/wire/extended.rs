@@ -246,9 +246,11 @@ impl Client {
             None => {}
         }
         let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
-        let is_last = self.connection.next_is(SYNC) && !ignores_sync(&portal.prepared);
+        self.executes_copy = ignores_sync(&portal.prepared);
+        let is_last = self.connection.next_is(SYNC) && !self.executes_copy;
         let request = Request::Extended { max_rows, is_last };
         let result = self.answer(&mut portal, request, None).await;
+        self.executes_copy = false;
         if result.is_ok() {
             self.portals.insert(name, portal);
         } else if self.session.transaction.is_explicit() {

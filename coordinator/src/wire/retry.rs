@@ -206,7 +206,7 @@ impl Client {
         (self.session.connected.effects.count(), self.session.last_commit)
     }
 
-    async fn commit_implicit_block(&mut self) -> Result<(), Failure> {
+    pub(super) async fn commit_implicit_block(&mut self) -> Result<(), Failure> {
         if self.session.transaction.is_begun() && !self.session.transaction.is_explicit() {
             self.end_implicit_block(true).await?;
         }

@@ -284,6 +284,23 @@ fn an_extended_copy_commits_at_the_sync_after_its_data() {
 }
 
 #[test]
+fn an_extended_copy_that_fails_to_commit_has_no_tag() {
+    let server = Server::start();
+    server.connect().execute("CREATE TABLE twice (a int UNIQUE INITIALLY DEFERRED)").unwrap();
+    let mut messages = BytesMut::new();
+    frontend::parse("", "COPY twice FROM STDIN", [], &mut messages).unwrap();
+    messages.put_slice(&tests::client::raw::message(b'B', &[0; 8]));
+    frontend::execute("", 0, &mut messages).unwrap();
+    frontend::sync(&mut messages);
+    frontend::CopyData::new(b"1\n1\n".as_slice()).unwrap().write(&mut messages);
+    frontend::copy_done(&mut messages);
+    frontend::sync(&mut messages);
+    let answer = answer_to(server.started(), messages);
+    assert!(answer.windows(6).any(|part| part == b"C23505"));
+    assert!(!answer.windows(7).any(|part| part == b"COPY 2\0"));
+}
+
+#[test]
 fn copy_skips_rows_with_bad_values_on_request_and_nothing_else() {
     let (server, directory) = (Server::start(), tempfile::tempdir().unwrap());
     let mut client = server.connect();
