@@ -8,6 +8,7 @@ use catalog::objects::routines::{
 };
 use schema::built_in::objects;
 use schema::names;
+use syntax::lexer::psql_reads_as_block;
 use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
@@ -133,9 +134,11 @@ pub(crate) fn definition(system: &SystemContext, routine: &Routine) -> String {
 }
 
 /// As `pg_get_function_sqlbody` answers. pg_dump writes this in place of a string, so a restore
-/// records again what the body depends on.
+/// records again what the body depends on. A body that psql would cut at the wrong place stays a
+/// string.
 pub(crate) fn standard_body(routine: &Routine) -> Option<String> {
     let statements = routine.body.trim();
     let end = if statements.ends_with(';') { "" } else { ";" };
-    (!routine.resolved.is_empty()).then(|| format!("BEGIN ATOMIC\n {statements}{end}\nEND"))
+    let is_block = !routine.resolved.is_empty() && psql_reads_as_block(statements);
+    is_block.then(|| format!("BEGIN ATOMIC\n {statements}{end}\nEND"))
 }

@@ -80,6 +80,29 @@ pub(crate) fn tokenize(
     Ok((lexer.tokens, lexer.notices))
 }
 
+/// Whether psql finds the end of a BEGIN ATOMIC block with these statements. It counts BEGIN, CASE
+/// and END outside of parentheses, also where they are names, as in `t.begin`.
+pub fn psql_reads_as_block(statements: &str) -> bool {
+    let Ok((tokens, _)) = tokenize(statements, Origin::Stored) else { return false };
+    let (mut parentheses, mut blocks) = (0_i64, 0_i64);
+    for TokenWithSpan { token, .. } in tokens {
+        match token {
+            Token::LParen => parentheses += 1,
+            Token::RParen => parentheses -= 1,
+            Token::Word(word) if parentheses == 0 && word.quote_style.is_none() => {
+                match word.value.as_str() {
+                    "begin" | "case" => blocks += 1,
+                    "end" if blocks == 0 => return false,
+                    "end" => blocks -= 1,
+                    _ => {}
+                }
+            }
+            _ => {}
+        }
+    }
+    blocks == 0
+}
+
 /// The bytes of one of these tokens.
 pub(crate) fn span_of(token: &TokenWithSpan) -> Span {
     Span::new(token.span.start.column, token.span.end.column, token.span.start.line)
