@@ -14,12 +14,20 @@ use super::side::Side;
 use super::tables::RELATIONS;
 
 /// Each constraint and table to scan, the role that does so, the time zone in which the target
-/// checks the rows, the constraint's kind, and what follows FROM in a query of the broken rows. A
+/// checks the rows, whether the search path may matter, and what follows FROM in a query of the
+/// broken rows. The path does not matter to a check that only the clock or the time zone changes. A
 /// check may call any role's code, so no superuser evaluates it. The casts make a key's own
 /// operator the only match.
 const SCANS: &str = r"
     WITH RECURSIVE changeable AS (
-        SELECT conname, conrelid, contypid, pg_get_expr(conbin, conrelid) AS test FROM pg_constraint
+        SELECT conname, conrelid, contypid, pg_get_expr(conbin, conrelid) AS test,
+            conbin::text ~ 'COERCEVIAIO|COERCETODOMAIN '
+            OR pg_get_expr(conbin, conrelid) ~ 'CURRENT_SCHEMA'
+            OR EXISTS (SELECT FROM regexp_matches(conbin::text, 'funcid (\d+)', 'g') m
+                JOIN pg_proc p ON p.oid = m[1]::oid WHERE p.oid >= 16384 OR provolatile <> 'i'
+                    AND 'timestamptz'::regtype <> ALL (proargtypes::oid[] || prorettype))
+            AS uses_path
+        FROM pg_constraint
         WHERE contype = 'c' AND convalidated AND (conbin::text ~ 'SQLVALUEFUNCTION|COERCEVIAIO'
             OR EXISTS (SELECT FROM regexp_matches(conbin::text, 'funcid (\d+)', 'g') m
                 JOIN pg_proc p ON p.oid = m[1]::oid WHERE provolatile <> 'i' OR p.oid >= 16384))),
@@ -38,15 +46,15 @@ const SCANS: &str = r"
                 ORDER BY setrole DESC, setdatabase DESC LIMIT 1), 'UTC') AS zone,
             CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END || name AS own_rows
         FROM {} WHERE relkind IN ('r', 'p'))
-    SELECT conname, name, reader, zone, 'c', format('%s WHERE NOT (%s)', own_rows, test)
+    SELECT conname, name, reader, zone, uses_path, format('%s WHERE NOT (%s)', own_rows, test)
     FROM changeable JOIN stored s ON s.oid = conrelid WHERE relkind = 'r'
     UNION ALL
-    SELECT conname, name, reader, zone, 'c', format('(SELECT %I::%s AS value FROM %s) v
+    SELECT conname, name, reader, zone, uses_path, format('(SELECT %I::%s AS value FROM %s) v
         WHERE NOT (%s)', attname, format_type(base, -1), own_rows, test)
     FROM changeable JOIN typed ON own = contypid JOIN stored s ON s.oid = attrelid
     WHERE relkind = 'r'
     UNION ALL
-    SELECT conname, s.name, s.relowner, s.zone, 'f', format('%s c WHERE %s
+    SELECT conname, s.name, s.relowner, s.zone, false, format('%s c WHERE %s
         AND NOT EXISTS (SELECT FROM %s p WHERE %s)', s.own_rows, is_given, r.own_rows, is_equal)
     FROM pg_constraint k JOIN stored s ON s.oid = conrelid JOIN stored r ON r.oid = confrelid,
     LATERAL (
@@ -69,14 +77,14 @@ const PINNED: &str = "pg_catalog, pg_temp";
 pub(super) async fn check(source: &Side, found: &mut Findings) -> Result<()> {
     let is_superuser = source.is_superuser().await?;
     let scans = source.rows(&SCANS.replace("{}", RELATIONS)).await?;
-    for [constraint, table, role, zone, kind, rows] in scans {
+    for [constraint, table, role, zone, uses_path, rows] in scans {
         let begin = format!("BEGIN; SET LOCAL TimeZone = {}", quote_literal(&zone));
         source.execute(&begin).await?;
         let mut is_broken = has_rows(source, &rows, &role, PINNED, is_superuser).await;
         source.execute("ROLLBACK").await?;
         let mut left_out = String::new();
         // The functions of a check may need the schemas of the database's search path.
-        if kind == "c" && !matches!(is_broken, Ok(false)) {
+        if uses_path == "t" && !matches!(is_broken, Ok(false)) {
             source.execute("BEGIN").await?;
             let divided = divide_path(source, &role).await;
             source.execute("ROLLBACK").await?;

@@ -145,4 +145,9 @@ fn the_check_resolves_no_name_to_another_roles_overload() {
     let printed = moving.succeed(&["--check"]);
     assert!(printed.contains("seem to break codes_tags_check"), "{printed}");
     assert!(printed.contains("other roles can change: own."), "{printed}");
+    let stale = "CREATE TABLE due (at timestamptz PRIMARY KEY CHECK (at >= now()));
+        INSERT INTO due VALUES (now())";
+    run(&mut moving.pair.source, stale);
+    let printed = moving.fail(&["--check"]);
+    assert!(printed.contains("break due_at_check, although"), "{printed}");
 }
