@@ -6,6 +6,7 @@
 //! | [`registry`] | all definitions, by name and by key |
 //! | `overloads`, `polymorphic_types`, `named_arguments` | which definition a call means |
 //! | `coercion`, `common_types` | casts of expressions; the common type of several |
+//! | `element_casts` | user-defined casts of the elements of arrays |
 //! | `json_casts` | user-defined casts to `json` in `to_json` and its relatives |
 //! | [`routines`] | calls of user-defined functions and operators |
 //! | `aggregates`, `windows`, `set_returning` | calls of these kinds of functions |
@@ -17,6 +18,7 @@ mod arrays;
 mod coercion;
 mod common_types;
 mod conditional;
+mod element_casts;
 mod json_casts;
 mod members;
 mod named_arguments;

@@ -9,10 +9,12 @@ use std::sync::Arc;
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::ids::Oid;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 use imbl::OrdMap;
+use types::error::ValueError;
+use types::value::record_text;
 
 use crate::user_casts::UserCasts;
 use crate::vectorised::VectorisedFunction;
@@ -258,6 +260,67 @@ pub struct Invocation {
     pub result: SqlType,
     /// What the arguments have together, if it is not the database's.
     pub collation: Option<common::collations::Collation>,
+    /// The function is not called for the first argument, but for parts of it.
+    pub parts: Option<Arc<Parts>>,
+}
+
+/// The parts of a value that a cast's function replaces: all of one type, in arrays and rows at any
+/// depth. Arrays keep their dimensions. A row becomes an anonymous one of its visible columns.
+#[derive(PartialEq, Debug)]
+pub struct Parts {
+    /// Their type, without a modifier.
+    pub from: SqlType,
+    /// NULL stays NULL without a call.
+    pub skips_nulls: bool,
+    /// The call for one of them.
+    pub call: Invocation,
+}
+
+impl Parts {
+    /// Whether values of a type may have parts of type `from`.
+    pub(crate) fn are_in(from: SqlType, ty: SqlType) -> bool {
+        if ty.without_typmod() == from {
+            return true;
+        }
+        if ty.is_array {
+            return Self::are_in(from, ty.element());
+        }
+        ty.row_definition()
+            .is_some_and(|row| row.visible().any(|(_, column)| Self::are_in(from, column.ty)))
+    }
+
+    /// A value of type `ty` with what `replace` gives for each part, in order.
+    pub fn replaced(
+        &self,
+        value: &Datum,
+        ty: SqlType,
+        replace: &mut dyn FnMut(&Datum) -> Datum,
+    ) -> Result<Datum, ValueError> {
+        if ty.without_typmod() == self.from {
+            let is_skipped = self.skips_nulls && value.is_null();
+            return Ok(if is_skipped { Datum::Null } else { replace(value) });
+        }
+        match (value, ty.row_definition()) {
+            (Datum::Array(array), _) => array
+                .try_map(|element| self.replaced(element, ty.element(), replace))
+                .map(Datum::Array),
+            (Datum::Bytea(row), Some(definition)) => {
+                let mut columns = Vec::new();
+                for (_, ty, value) in record_text::named_columns(row, definition)? {
+                    if !Self::are_in(self.from, ty) {
+                        columns.push((ty, value));
+                        continue;
+                    }
+                    let scalar =
+                        if ty.scalar.is_row() { Scalar::Record } else { self.call.result.scalar };
+                    let stored = SqlType { is_array: ty.is_array, ..SqlType::from(scalar) };
+                    columns.push((stored, self.replaced(&value, ty, replace)?));
+                }
+                record_text::anonymous(&columns).map(Datum::Bytea)
+            }
+            _ => Ok(value.clone()),
+        }
+    }
 }
 
 /// The expression as a call of a function that a user made, if it is one.

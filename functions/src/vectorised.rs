@@ -39,7 +39,7 @@ use crate::error::{internal, raise, raise_row};
 use crate::large_values::scalars::{datum_of, plain_scalar};
 use crate::large_values::sizes::ResultSize;
 use crate::large_values::{LARGE_BYTES, has_large_value};
-use crate::routines::Invocation;
+use crate::routines::{Invocation, Parts};
 
 /// What a call costs besides its rows, in [`interrupt::ticks`].
 const ROWLESS_TICKS: usize = 64;
@@ -58,6 +58,8 @@ pub(crate) struct VectorisedFunction {
     spreads: bool,
     /// That of the arguments, if it is not the database's.
     collation: Option<Collation>,
+    /// A user-defined function is called for these parts of the first argument.
+    parts: Option<Arc<Parts>>,
 }
 
 /// What a planner may know of a call of a function or operator.
@@ -138,7 +140,25 @@ impl VectorisedFunction {
             Body::Wait(_) | Body::Ask => Signature::any(arg_types.len(), definition.volatility),
             _ => Signature::user_defined(definition.volatility),
         };
-        Self { name, definition, arg_types, result, signature, spreads: false, collation: None }
+        Self {
+            name,
+            definition,
+            arg_types,
+            result,
+            signature,
+            spreads: false,
+            collation: None,
+            parts: None,
+        }
+    }
+
+    /// A user-defined function for parts of a first argument of type `whole`.
+    pub(crate) fn for_parts(&self, parts: Parts, whole: SqlType, result: SqlType) -> Self {
+        let further = self.arg_types.iter().skip(1).copied();
+        let types = std::iter::once(whole).chain(further).collect();
+        let function = Self::new(self.definition, types, result).collated(self.collation);
+        let name = format!("{} for parts {}", function.name, parts.skips_nulls);
+        Self { name, parts: Some(Arc::new(parts)), ..function }
     }
 
     /// The same in a collation.
@@ -274,6 +294,7 @@ impl VectorisedFunction {
             types: self.arg_types.clone(),
             result: self.result,
             collation: self.collation,
+            parts: self.parts.clone(),
         }
     }
 

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::FIRST_USER_OID;
+use common::types::SqlType;
 use functions::answers::Answers;
-use functions::routines::Invocation;
+use functions::routines::{Invocation, Parts};
 use query::context::StatementContext;
 use schema::target_table::TargetTable;
 use types::format_settings::FormatSettings;
@@ -50,10 +51,32 @@ fn call<'a>(
         if invocation.oid < FIRST_USER_OID {
             return called_locking::call(session, invocation, arguments).await;
         }
+        if let (Some(parts), Some(ty)) = (&invocation.parts, invocation.types.first()) {
+            return call_for_parts(session, parts, *ty, arguments).await;
+        }
         let call = FunctionCall::begin(session, invocation.oid);
         let answer = Arc::clone(&session.hosts.routines).call(session, invocation, arguments).await;
         call.end(session, answer)
     })
+}
+
+/// Runs a cast's function for parts of the first argument, which is of type `ty`.
+async fn call_for_parts(
+    session: &mut SessionState,
+    parts: &Parts,
+    ty: SqlType,
+    arguments: Vec<Datum>,
+) -> Result<Datum, Report> {
+    let Some((whole, further)) = arguments.split_first() else {
+        return Err(Report::internal("a cast without a value"));
+    };
+    let mut rows: Vec<Vec<Datum>> = Vec::new();
+    parts.replaced(whole, ty, &mut |part| {
+        rows.push(std::iter::once(part).chain(further).cloned().collect());
+        Datum::Null
+    })?;
+    let mut answers = run_for_rows(session, &parts.call, rows).await?.into_iter();
+    Ok(parts.replaced(whole, ty, &mut |_| answers.next().unwrap_or(Datum::Null))?)
 }
 
 /// Runs a function for the arguments of several rows.

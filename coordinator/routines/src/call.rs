@@ -370,7 +370,7 @@ pub(crate) fn check(session: &mut SessionState, routine: Routine) -> Result<(), 
     // What its names mean is a matter of its own settings.
     let mut frame = CallFrame::new(session)?;
     frame.enter(&routine)?;
-    let invocation = Invocation { oid: routine.oid, types, result, collation: None };
+    let invocation = Invocation { oid: routine.oid, types, result, collation: None, parts: None };
     let ready = prepare(&frame, Arc::new(routine), (CatalogVersion(0), 0), &invocation)?;
     if ready.statements.is_some() { check_sql(&frame, &ready) } else { Ok(()) }
 }

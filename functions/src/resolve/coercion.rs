@@ -24,6 +24,8 @@ use crate::error::{FunctionError, Result};
 use crate::library::container::records::{row_entries, row_value};
 use crate::library::text_search::objects::search_object_named;
 use crate::literals::{constant, decide_parameter, literal, null, open_parameter, placeholder};
+use crate::resolve::element_casts;
+use crate::routines::Callee;
 use crate::typed_expr::{DecimalForm, TypedExpr, type_word};
 use crate::user_casts::{Method, UserCast};
 
@@ -79,12 +81,19 @@ fn converted(
             let (from, to) = (from.without_typmod(), to.without_typmod());
             return Err(FunctionError::CannotCast { from, to });
         }
-        // A built-in cast would give other values than the function.
-        if matches!(made.method, Method::Function(..)) {
-            let (from, to) = (type_word(made.from), type_word(made.to));
-            return Err(FunctionError::Unsupported(format!(
-                "the user-defined cast from {from} to {to} for the elements of an array"
-            )));
+        if let Method::Function(function, parameters) = &made.method
+            && !to.is_vector()
+        {
+            let element = element_casts::part(from.element()).collated(expr.collation);
+            let call = call_of_cast(cx, (function, *parameters), element, to, context)?;
+            let cast = element_casts::for_elements(cx, expr, call, to.without_typmod());
+            let cast = cast.ok_or_else(|| {
+                let (from, to) = (type_word(made.from), type_word(made.to));
+                FunctionError::Unsupported(format!(
+                    "the user-defined cast from {from} to {to} for the elements of an array"
+                ))
+            })?;
+            return if to.typmod < 0 { Ok(cast) } else { built_in(cx, cast, to, context) };
         }
     }
     built_in(cx, expr, to, context)
@@ -359,6 +368,20 @@ pub(crate) fn cast_row(
     Ok(Some(row_value(named, Some(ty), false)))
 }
 
+/// The call of a user-defined cast's function, which has so many parameters.
+pub(super) fn call_of_cast(
+    cx: &ExprContext<'_>,
+    (function, parameters): (&Callee, usize),
+    value: TypedExpr,
+    to: SqlType,
+    context: CastContext,
+) -> Result<TypedExpr> {
+    let is_written = Datum::Bool(context == CastContext::Explicit);
+    let further = [(Datum::Int4(to.typmod), Scalar::Int4), (is_written, Scalar::Bool)];
+    let further = further.into_iter().map(|(value, ty)| literal(&value, ty.into()));
+    function.call(cx, std::iter::once(value).chain(further).take(parameters).collect())
+}
+
 impl UserCast {
     /// The cast value.
     pub(crate) fn apply(
@@ -382,11 +405,7 @@ impl UserCast {
                 };
             }
             Method::Function(function, parameters) => {
-                let is_written = Datum::Bool(context == CastContext::Explicit);
-                let further = [(Datum::Int4(to.typmod), Scalar::Int4), (is_written, Scalar::Bool)];
-                let further = further.into_iter().map(|(value, ty)| literal(&value, ty.into()));
-                let args = std::iter::once(value).chain(further).take(*parameters).collect();
-                function.call(cx, args)?
+                call_of_cast(cx, (function, *parameters), value, to, context)?
             }
         };
         // Its function may give what is represented as the type is.

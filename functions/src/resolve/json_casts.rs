@@ -1,16 +1,15 @@
 //! User-defined casts to `json`, by which `to_json` and its relatives write values of types that
 //! are not PostgreSQL's own.
 
+use common::composites::{RowDefinition, RowType};
 use common::types::{Scalar, SqlType};
 use common::user_types::extensions::Extension;
-use datafusion::logical_expr::Expr;
-use datafusion::logical_expr::expr::Case;
 
 use crate::context::{CastContext, ExprContext};
 use crate::error::{FunctionError, Result};
-use crate::literals::refreshed;
-use crate::resolve::coercion::coerce;
-use crate::routines::{Callee, Routine};
+use crate::resolve::coercion::call_of_cast;
+use crate::resolve::element_casts;
+use crate::routines::{Callee, Parts, Routine};
 use crate::typed_expr::{TypedExpr, type_word};
 use crate::user_casts::Method;
 
@@ -54,28 +53,43 @@ pub(super) fn function_for<'a>(cx: &ExprContext<'a>, ty: SqlType) -> Option<&'a 
     }
 }
 
-fn written(cx: &ExprContext<'_>, value: TypedExpr) -> Result<TypedExpr> {
-    let refused = |ty: SqlType, place: &str| {
-        let ty = type_word(ty);
-        FunctionError::Unsupported(format!("the user-defined cast from {ty} to json {place}"))
-    };
-    let Some(function) = function_for(cx, value.ty) else {
-        return match part_with_cast(cx, value.ty) {
-            Some(part) => Err(refused(part, "inside an array or a row")),
-            None => Ok(value),
-        };
-    };
-    if function.is_strict {
-        return coerce(cx, value, Scalar::Json.into(), CastContext::Explicit);
+/// A value in which all that has such a cast is `json`. NULL is written without the function.
+fn written(cx: &ExprContext<'_>, mut value: TypedExpr) -> Result<TypedExpr> {
+    let json = SqlType::from(Scalar::Json);
+    while let Some(from) = part_with_cast(cx, value.ty)
+        && let Some(cast) = cx.casts().find(from, json)
+        && let Method::Function(function, parameters) = &cast.method
+    {
+        let part = element_casts::part(from);
+        let call = call_of_cast(cx, (function, *parameters), part, json, CastContext::Explicit)?;
+        value = with_json(value.ty, from.without_typmod())
+            .and_then(|result| element_casts::for_parts(&value, from, &call.expr, true, result))
+            .ok_or_else(|| {
+                let (from, whole) = (type_word(from), type_word(value.ty));
+                FunctionError::Unsupported(format!(
+                    "the user-defined cast from {from} to json in a value of type {whole}"
+                ))
+            })?;
     }
-    // NULL is written without the function. The test for it computes the value a second time.
-    if value.expr.is_volatile() {
-        return Err(refused(value.ty, "of a volatile value by a function that is not strict"));
+    Ok(value)
+}
+
+/// A type with `json` for its parts of type `from`. `None` if they are in an array of a domain over
+/// arrays, because arrays of arrays have no type without a domain.
+fn with_json(ty: SqlType, from: SqlType) -> Option<SqlType> {
+    if ty.without_typmod() == from {
+        return Some(Scalar::Json.into());
     }
-    let is_present = refreshed(cx, value.clone()).expr.is_not_null();
-    let cast = coerce(cx, value, Scalar::Json.into(), CastContext::Explicit)?;
-    let branches = vec![(Box::new(is_present), Box::new(cast.expr))];
-    Ok(TypedExpr::new(Expr::Case(Case::new(None, branches, None)), Scalar::Json))
+    if !Parts::are_in(from, ty) {
+        return Some(ty);
+    }
+    if ty.is_array {
+        return with_json(ty.element(), from).filter(|it| !it.is_array).map(SqlType::array_of);
+    }
+    let columns = ty.row_definition()?.visible();
+    let columns = columns.map(|(_, it)| Some((it.name.clone(), with_json(it.ty, from)?)));
+    let columns = columns.collect::<Option<Vec<_>>>()?;
+    Some(Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into())
 }
 
 /// The first type with such a cast among a type, its elements and its columns.
