@@ -97,6 +97,9 @@ impl Core {
 }
 
 /// The plan's rows are locked, so what is committed of them and of their entries is final.
+///
+/// No read here is undecided: a prepared transaction keeps its locks until storage has its outcome.
+/// Early release applies only to one-phase commits, which have no prepare.
 fn freed_keys(engine: &Engine, plan: &Plan, snapshot: Timestamp) -> Result<Vec<Key>> {
     let mut keys = Vec::new();
     for (shard, changes) in &plan.shards {
