@@ -241,10 +241,6 @@ pub(crate) fn in_language(
 
 static FAMILY: Family = Family::new(definitions);
 
-const PADDED_RANK: &str = "padded_rank(text) bytea";
-const PADDED_RANK_BY_RULES: &str = "padded_rank_by_rules(text,text) bytea";
-const PADDED_OF_RANK: &str = "padded_of_rank(bytea) text";
-
 pub(crate) fn definitions() -> Vec<Definition> {
     vec![
         columns("collation_class(text,text) bytea", |_, args| keys(args, Rules::write_class))
@@ -253,21 +249,6 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row("text_of_key(bytea) text", |a| match text_of_key(a.bytes(0)?) {
             Some(found) => text(found),
             None => fail(SqlState::INTERNAL_ERROR, "a key has no text"),
-        })
-        .hidden(),
-        columns(PADDED_RANK, |_, args| padded_ranks(args)).hidden(),
-        columns(PADDED_RANK_BY_RULES, |_, args| {
-            keys(args, |rules, text, key| {
-                let trimmed = text.trim_end_matches(' ');
-                rules.write_key(trimmed, key);
-                write_padding(text.len() - trimmed.len(), key);
-            })
-        })
-        .hidden(),
-        row(PADDED_OF_RANK, |a| {
-            let mut parts = a.bytes(0)?.rsplit(|byte| *byte == 0).map(String::from_utf8_lossy);
-            let padding = parts.next().unwrap_or_default();
-            text(format!("{}{padding}", parts.next().unwrap_or_default()))
         })
         .hidden(),
         row("lower_of(text,text) text", |a| text(rules_of(a)?.lower(a.text(0)?))).hidden(),
@@ -311,51 +292,6 @@ pub(crate) fn text_of(key: Expr) -> Expr {
         Scalar::Text.into(),
         vec![key],
     )
-}
-
-/// A key that sorts as a `char(n)` does, and contains it; see [`padded_of`]. The trailing spaces
-/// follow a zero byte, which no text has, so they decide only between equal values.
-pub(crate) fn padded_rank(text: &TypedExpr, rules: Option<&CollationDefinition>) -> Expr {
-    match rules {
-        Some(rules) => by_rules(PADDED_RANK_BY_RULES, text, rules, Scalar::Bytea).expr,
-        None => FAMILY.call(
-            PADDED_RANK,
-            vec![Scalar::Text.into()],
-            Scalar::Bytea.into(),
-            vec![text.expr.clone()],
-        ),
-    }
-}
-
-/// The value in a key of [`padded_rank`].
-pub(crate) fn padded_of(key: Expr) -> Expr {
-    FAMILY.call(PADDED_OF_RANK, vec![Scalar::Bytea.into()], Scalar::Text.into(), vec![key])
-}
-
-fn write_padding(spaces: usize, key: &mut Vec<u8>) {
-    key.push(0);
-    key.resize(key.len() + spaces, b' ');
-}
-
-fn padded_ranks(args: &ScalarFunctionArgs) -> DataFusionResult<ColumnarValue> {
-    let [texts] = args.args.as_slice() else {
-        return Err(internal("the rank of a padded text has one argument"));
-    };
-    on_array(texts, |array| {
-        let texts = array.as_string::<i32>();
-        let mut builder = BinaryBuilder::new();
-        let mut key = Vec::new();
-        for text in texts {
-            key.clear();
-            builder.append_option(text.map(|text| {
-                let trimmed = text.trim_end_matches(' ');
-                key.extend_from_slice(trimmed.as_bytes());
-                write_padding(text.len() - trimmed.len(), &mut key);
-                &key
-            }));
-        }
-        Ok(Arc::new(builder.finish()))
-    })
 }
 
 fn keys(

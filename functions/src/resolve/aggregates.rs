@@ -13,11 +13,15 @@ use datafusion::logical_expr::{AggregateUDF, Expr, lit};
 use crate::aggregates::table::{self, Implementation};
 use crate::aggregates::udf::{OwnAggregate, SortDirection};
 use crate::aggregates::{AggregateCall, SortKey, float_extremes};
+use crate::collation::Derivation;
 use crate::context::{CastContext, ExprContext};
+use crate::effects::{has_subquery, waits};
 use crate::error::{FunctionError, Result};
 use crate::resolve::coercion::{coerce, settle_unknown};
 use crate::resolve::overloads::{Candidate, Selection, select};
+use crate::resolve::registry::call_hidden;
 use crate::resolve::sort_keys::{group_key_expr, sort_key_expr};
+use crate::routines::has_call;
 use crate::typed_expr::{TypedExpr, type_list};
 
 /// Whether the name is an aggregate's.
@@ -116,6 +120,9 @@ pub(crate) fn resolve(cx: &ExprContext<'_>, mut call: AggregateCall) -> Result<R
             let Some(arg) = args.into_iter().next() else {
                 return Err(undefined(&call.name, &call.args));
             };
+            if arg.ty.scalar == Scalar::Bpchar && rules.is_none() && !is_repeatable(&arg.expr) {
+                return compared_extreme(cx, &call, arg, result, collation);
+            }
             let result =
                 TypedExpr { expr: arg.expr.clone(), ty: result, decimal: arg.decimal, collation };
             Ok(native_extreme(*function, arg, result, rules))
@@ -185,8 +192,8 @@ fn native_extreme(
     rules: Option<&CollationDefinition>,
 ) -> Resolved {
     let (key, shown): (_, fn(Expr) -> Expr) = match (rules, arg.ty.scalar) {
-        (_, Scalar::Bpchar) => {
-            (crate::collation::padded_rank(&arg, rules), crate::collation::padded_of)
+        (_, Scalar::Bpchar) if is_repeatable(&arg.expr) => {
+            (padded_key(arg.expr, rules), crate::collation::text_of)
         }
         (Some(rules), _) => {
             (crate::collation::extreme_key(&arg, rules).expr, crate::collation::text_of)
@@ -196,6 +203,52 @@ fn native_extreme(
         _ => (arg.expr, identity),
     };
     Resolved { function: function(), args: vec![key], distinct: false, result, shown }
+}
+
+/// Whether an expression may stand twice in a key.
+fn is_repeatable(expr: &Expr) -> bool {
+    !(expr.is_volatile() || has_subquery(expr) || has_call(expr) || waits(expr))
+}
+
+/// A key that sorts as a `char(n)` does: the key of the trimmed text, a zero byte, and the padded
+/// text, which [`crate::collation::text_of`] finds there.
+///
+/// It has no function of its own, which older workers would not know in a rolling upgrade.
+fn padded_key(padded: Expr, rules: Option<&CollationDefinition>) -> Expr {
+    let (text, bytea): (SqlType, SqlType) = (Scalar::Text.into(), Scalar::Bytea.into());
+    let bytes = |value: Expr| {
+        let types = vec![text, Scalar::Name.into()];
+        call_hidden("convert_to(text,name) bytea", types, bytea, vec![value, lit("UTF8")])
+    };
+    let joined = |left: Expr, right: Expr| {
+        call_hidden("byteacat(bytea,bytea) bytea", vec![bytea; 2], bytea, vec![left, right])
+    };
+    let trimmed = call_hidden(
+        "bpchar_key(bpchar) text",
+        vec![Scalar::Bpchar.into()],
+        text,
+        vec![padded.clone()],
+    );
+    let order = match rules {
+        Some(rules) => crate::collation::extreme_key(&TypedExpr::new(trimmed, text), rules).expr,
+        None => bytes(trimmed),
+    };
+    joined(joined(order, lit(vec![0_u8])), bytes(padded))
+}
+
+/// `min` or `max` without a key. The definition for arrays compares values of any type that it is
+/// given.
+fn compared_extreme(
+    cx: &ExprContext<'_>,
+    call: &AggregateCall,
+    arg: TypedExpr,
+    result: SqlType,
+    collation: Derivation,
+) -> Result<Resolved> {
+    let found = table::named(&call.name).iter().copied().find(|it| it.key.ends_with("anyarray"));
+    let definition = found.ok_or_else(|| undefined(&call.name, &call.args))?;
+    let resolved = own(cx, definition, vec![arg], result, false, Vec::new())?;
+    Ok(Resolved { result: resolved.result.collated(collation), ..resolved })
 }
 
 fn count(args: Vec<Expr>, distinct: bool) -> Resolved {
