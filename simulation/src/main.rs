@@ -25,6 +25,8 @@
 //! simulation --traffic 100                         messages of 100 nodes
 //! ```
 #![allow(clippy::print_stdout, reason = "this is a program for a terminal")]
+// The proof that a session's future is `Send` goes deeper than the default limit.
+#![recursion_limit = "256"]
 
 mod catalog_client;
 mod clocks;
