@@ -23,6 +23,7 @@
 //! - [`dependencies`]: early lock release.
 //! - [`resolution`]: resolves a transaction without its coordinator.
 //! - [`writes`]: checks a request's preconditions and adds its local index entries.
+//! - [`reused_keys`]: refuses the reads that would miss one of the [`hidden_rows`].
 //! - [`validation`]: the commit check of serializable transactions.
 //! - [`recovery`]: transactions that were undecided at a restart.
 //! - [`closing`]: refuses prepares in a group that is to be dropped.
@@ -40,6 +41,7 @@ pub(crate) mod programs;
 pub(crate) mod protocol;
 pub(crate) mod recovery;
 mod resolution;
+mod reused_keys;
 mod row_change;
 pub(crate) mod row_locks;
 pub(crate) mod targets;
