@@ -110,6 +110,8 @@ pub struct TargetTable {
     pub checks: Vec<CompiledCheck>,
     /// What domains want of visible columns.
     domains: Vec<(usize, Guard)>,
+    /// The visible columns whose domain has a NOT VALID constraint.
+    unvalidated: Vec<usize>,
     session_checks: SessionChecks,
     /// (position in the visible row, expression that computes its value)
     generated: Vec<(usize, RowExpression)>,
@@ -204,6 +206,7 @@ impl TargetTable {
             membership: Membership::new(state, table),
             is_watched: watchers(state, table).next().is_some(),
             domains,
+            unvalidated: unvalidated_columns(table, settings),
             generated,
             sync_indexes: SyncIndex::all_of(state, table, settings)?,
             mirror: Mirror::of(state, table, settings)?,
@@ -414,10 +417,10 @@ impl TargetTable {
         self.session_checks.looks_up_settings
     }
 
-    /// Whether a visible column's value has passed its domain in another session, and must not be
-    /// judged by this one. A trigger may have replaced the value.
+    /// Whether a visible column's value has passed its domain in another session or before a NOT
+    /// VALID constraint, and must not be judged again. A trigger may have replaced the value.
     fn is_copied(&self, at: usize, copied: &[String]) -> bool {
-        self.session_checks.domain(at).is_some()
+        (self.session_checks.domain(at).is_some() || self.unvalidated.contains(&at))
             && copied.contains(&self.table.columns[self.visible[at]].name)
             && !self.table.triggers.iter().any(|trigger| trigger.is_row && trigger.is_before)
     }
@@ -582,6 +585,22 @@ fn column_conditions(
         all.extend(conditions.map_err(|error| error.report())?.map(|it| (at, Arc::new(it))));
     }
     Ok(all)
+}
+
+/// The positions of the visible columns whose domain has a NOT VALID constraint.
+fn unvalidated_columns(table: &Table, settings: &SessionSettings) -> Vec<usize> {
+    let is_unvalidated = |oid: Oid| {
+        settings.types.by_either_oid(oid).is_some_and(|(ty, _)| {
+            let chain = settings.types.domain_chain(ty.oid);
+            chain
+                .iter()
+                .filter_map(|it| it.domain())
+                .flat_map(|it| &it.checks)
+                .any(|it| it.not_valid)
+        })
+    };
+    let columns = table.visible_columns().enumerate();
+    columns.filter(|(_, column)| column.domain.is_some_and(is_unvalidated)).map(|it| it.0).collect()
 }
 
 /// The options of a statement; `None` will do for a table without such constraints.
