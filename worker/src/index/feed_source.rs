@@ -173,7 +173,9 @@ async fn follow(feed: Feed, stop: CancellationToken) {
             state = %error.sqlstate(),
             "an index feed starts again"
         );
+        // A rewrite that commits during the build makes its key space unreadable at the snapshot.
         if error.sqlstate() == SqlState::SNAPSHOT_TOO_OLD
+            || matches!(error, WorkerError::Repartitioned)
             || feed.core.feeds.is_far_behind(feed.storage, feed.core.engine.log_end())
         {
             stop.run_until_cancelled(feed.give_up_log(&error)).await;
