@@ -21,7 +21,7 @@ pub enum Stored {
     Tree(Arc<StoredTree>),
 }
 
-/// The name by which a serializer tells a [`Stored::Text`] from other strings. It is not written.
+/// The name by which a serializer recognises a [`Stored::Text`]. It is not written.
 pub const DEFINITION_TEXT: &str = "DefinitionText";
 
 fn serialize_text<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {

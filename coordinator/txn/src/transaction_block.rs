@@ -66,7 +66,7 @@ impl Block {
         self.note_snapshot();
     }
 
-    /// Tells the work at which snapshot the block reads. Under READ COMMITTED a block has one only
+    /// Passes the block's snapshot on to its work. Under READ COMMITTED a block has one only
     /// while it reads or maintains an incremental view, and later writes must not carry that.
     fn note_snapshot(&mut self) {
         if !self.modes.isolation.keeps_snapshot() {

@@ -92,7 +92,7 @@ impl XPath {
     }
 }
 
-/// The library tells its errors apart only by their text. A wrong expression is an internal error
+/// The library's errors differ only in their text. A wrong expression is an internal error
 /// in PostgreSQL too.
 fn failure(cause: &XmlError) -> ValueError {
     match cause {
