@@ -188,6 +188,7 @@ impl<'a> Step<'a> {
         }
         self.tables();
         self.domains();
+        self.casts();
         self.sequences();
         self.queries();
         self.memberships();
@@ -269,6 +270,18 @@ impl<'a> Step<'a> {
                 for ty in with_derived_types(self.new, *changed.key) {
                     self.object(ty, REDEFINES);
                 }
+            }
+        }
+    }
+
+    /// A definition finds a cast by its types, so a new or dropped cast redefines them.
+    fn casts(&mut self) {
+        for changed in self.changed(|contents| &contents.casts) {
+            let ((Some(cast), None) | (None, Some(cast))) = (changed.old, changed.new) else {
+                continue;
+            };
+            for ty in [cast.from.scalar.oid(), cast.to.scalar.oid()] {
+                self.object(relation_of_row_type(ty).unwrap_or(ty), REDEFINES);
             }
         }
     }

@@ -2,11 +2,12 @@
 //! makes with CASCADE.
 //!
 //! There is one file for each kind of object that others depend on: relations, columns, unique
-//! keys, routines and types. `constant_dependents` has the definitions that only name an object,
-//! `body_dependents` the routines whose bodies use one, and `field_dependents` the constants that
-//! depend on the type of a field.
+//! keys, routines, casts and types. `constant_dependents` has the definitions that only name an
+//! object, `body_dependents` the routines whose bodies use one, and `field_dependents` the
+//! constants that depend on the type of a field.
 
 pub(crate) mod body_dependents;
+pub(crate) mod cast_dependents;
 pub(crate) mod column_dependents;
 pub(crate) mod constant_dependents;
 pub(crate) mod extension_dependents;

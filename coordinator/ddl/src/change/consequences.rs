@@ -5,6 +5,7 @@
 //! - The key of a composite value has each of its attributes. So a table is rewritten if a type in
 //!   its storage key, or in the key of one of its indexes, has gained or lost one. Rows are not
 //!   moved between declarative partitions, so a hash key changes only while there are none.
+//! - No definition changes its meaning with a new or dropped cast ([`cast_dependents`]).
 //! - A routine follows what its body uses ([`body_dependents`]).
 
 use std::collections::BTreeSet;
@@ -24,7 +25,7 @@ use schema::schema_view::SchemaView;
 
 use crate::change::transaction::NewestRows;
 use crate::definition::table_builder::compare_bytes;
-use crate::dependency::body_dependents;
+use crate::dependency::{body_dependents, cast_dependents};
 use crate::sequence;
 use crate::table::partition_bounds::refuse_other_hash;
 use crate::table::rewrite::{Rewrite, rewrite};
@@ -55,6 +56,7 @@ impl Consequences {
         cascade: bool,
     ) -> Result<(), Report> {
         if session.schema_changes.as_ref().is_some_and(|own| own.len() > self.changes) {
+            Box::pin(cast_dependents::follow(session, &self.view, self.changes, cascade)).await?;
             Box::pin(body_dependents::follow(session, &self.view, cascade)).await?;
         }
         let Some(own) = &session.schema_changes else { return Ok(()) };

@@ -173,7 +173,7 @@ fn cast(parser: &mut Parser<'_>, verb: Verb) -> Parsed<CastStatement> {
         return Ok(CastStatement::Comment { types, text: parser.comment_text()? });
     }
     if verb == Verb::Drop {
-        // Nothing depends on a cast.
+        // Nothing is dropped with a cast.
         parser.cascades();
         return Ok(CastStatement::Drop { types, if_exists });
     }
