@@ -12,13 +12,13 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use common::columns::{array_from, cell};
-use common::composites::decode_record;
+use common::composites::{RowDefinition, RowType, decode_record, encode_record};
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::arrow::array::{Array, RecordBatch};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
 use datafusion::common::{DFSchema, ScalarValue, TableReference};
 use datafusion::config::ConfigOptions;
@@ -34,6 +34,7 @@ use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use crate::casts::canonical;
 use crate::context::SessionSettings;
 use crate::error::raise_row;
+use crate::set_returning::SetReturning;
 use crate::typed_expr::TypedExpr;
 
 /// A CHECK constraint of a domain.
@@ -337,6 +338,37 @@ pub fn in_domain_or(value: TypedExpr, other: TypedExpr, conditions: Arc<Conditio
     checked(value, Some(canonical(other).expr), conditions)
 }
 
+/// Makes a set check each of its rows, also if the query reads none of their columns. For a set of
+/// records, `conditions` are those of a row of its columns.
+pub fn set_in_domain(mut set: SetReturning, conditions: Arc<Conditions>) -> SetReturning {
+    let ty = match set.columns.as_slice() {
+        [(_, only)] if !set.of_records => *only,
+        all => Scalar::Row(RowType::intern(RowDefinition::anonymous(all.to_vec()))).into(),
+    };
+    set.expr.expr = checked(TypedExpr::new(set.expr.expr, ty), None, conditions).expr;
+    set
+}
+
+/// Returns the values of type `ty` in a column, or the rows of the sets in it.
+fn values_in(array: &ArrayRef, ty: SqlType) -> DataFusionResult<Vec<Datum>> {
+    if let Some(sets) = array.as_list_opt::<i32>() {
+        let mut rows = Vec::new();
+        for set in sets.iter().flatten() {
+            rows.extend(values_in(&set, ty)?);
+        }
+        return Ok(rows);
+    }
+    let value = |row| match array.as_struct_opt().zip(ty.row_definition()) {
+        Some((records, definition)) => {
+            let fields = records.columns().iter().zip(&definition.attributes);
+            let fields = fields.map(|(column, it)| cell(column, row, it.ty).map(|v| (it.ty, v)));
+            encode_record(&fields.collect::<Result<Vec<_>, _>>()?).map(Datum::Bytea)
+        }
+        None => cell(array, row, ty),
+    };
+    (0..array.len()).map(value).collect::<Result<_, _>>().map_err(raise_row)
+}
+
 fn checked(value: TypedExpr, other: Option<Expr>, conditions: Arc<Conditions>) -> TypedExpr {
     let value = canonical(value);
     let volatility =
@@ -432,10 +464,7 @@ impl ScalarUDFImpl for InDomain {
             ColumnarValue::Array(array) => Arc::clone(array),
             ColumnarValue::Scalar(scalar) => scalar.to_array()?,
         };
-        let values = (0..array.len())
-            .map(|row| cell(&array, row, self.ty))
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(raise_row)?;
+        let values = values_in(&array, self.ty)?;
         let checked = if values.is_empty() {
             Ok(())
         } else {

@@ -77,6 +77,9 @@ impl Compiler<'_> {
             .filter(|_| env.sets_allowed)
             .ok_or_else(|| crate::context::placeholders::not_allowed(env.clause))?;
         let mut set = resolve::set_returning(&self.cx(), name, args)?;
+        if name.ends_with("_populate_recordset") {
+            set = self.set_in_domain(set)?;
+        }
         if set.of_records {
             set.as_row = Some(RowType::intern(RowDefinition::anonymous(set.columns.clone())));
         }

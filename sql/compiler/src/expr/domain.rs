@@ -9,8 +9,8 @@ use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::UserType;
 use functions::context::SessionSettings;
-use functions::domains::{Check, Conditions, DomainConditions};
-use functions::resolve;
+use functions::domains::{Check, Conditions, DomainConditions, set_in_domain};
+use functions::resolve::{self, SetReturning};
 use functions::typed_expr::TypedExpr;
 use syntax::statement::user_type::VALUE;
 
@@ -33,13 +33,35 @@ impl Compiler<'_> {
 
     /// The value, if it fulfils the conditions of the type's domain and of those in the type.
     pub(crate) fn in_domain(&self, value: TypedExpr, ty: SqlType) -> Result<TypedExpr> {
+        Ok(match self.noted_conditions(ty)? {
+            Some(conditions) => resolve::in_domain(value, Arc::new(conditions)),
+            None => value,
+        })
+    }
+
+    /// Makes a set that is filled from a document check the domains of all its columns.
+    pub(crate) fn set_in_domain(&self, set: SetReturning) -> Result<SetReturning> {
+        let mut columns = Vec::new();
+        for (at, (_, ty)) in set.columns.iter().enumerate() {
+            columns.extend(self.noted_conditions(*ty)?.map(|conditions| (at, conditions)));
+        }
+        if columns.is_empty() {
+            return Ok(set);
+        }
+        let conditions =
+            if set.of_records { Conditions::Columns(columns) } else { columns.remove(0).1 };
+        Ok(set_in_domain(set, Arc::new(conditions)))
+    }
+
+    /// Returns the conditions of a type, and notes the functions that they call.
+    fn noted_conditions(&self, ty: SqlType) -> Result<Option<Conditions>> {
         let mut calls = Calls::default();
         let Some(conditions) = of_type(ty, ty.alias_oid(), &self.settings, &mut calls)? else {
-            return Ok(value);
+            return Ok(None);
         };
         self.accesses.borrow_mut().in_domains.add(&calls);
         self.calls_routines.set(self.calls_routines.get() || conditions.calls_routines());
-        Ok(resolve::in_domain(value, Arc::new(conditions)))
+        Ok(Some(conditions))
     }
 }
 

@@ -35,10 +35,8 @@ pub(crate) struct FunctionItem<'t> {
 /// One function of a FROM item, compiled.
 struct FromCall {
     set: SetReturning,
-    /// The types of its column definition list.
+    /// The types of its column definition list, unless the set has checked their domains.
     definitions: Vec<SqlType>,
-    /// Its rows are filled from a document, and not known to be of their domain.
-    is_populated: bool,
 }
 
 impl<'t> FunctionItem<'t> {
@@ -136,12 +134,18 @@ impl Compiler<'_> {
                 *ty = record;
             }
         }
-        let definitions = || item.definitions.iter().map(|(_, ty)| *ty).collect();
         let is_populated = name.ends_with("_populate_recordset");
-        Ok(sets
-            .into_iter()
-            .map(|set| FromCall { set, definitions: definitions(), is_populated })
-            .collect())
+        let checked = |set: SetReturning| {
+            let definitions = item.definitions.iter().map(|(_, ty)| *ty).collect();
+            Ok(if resolve::is_defined_record_set(name) {
+                FromCall { set: self.set_in_domain(set)?, definitions: Vec::new() }
+            } else if is_populated {
+                FromCall { set: self.set_in_domain(set)?, definitions }
+            } else {
+                FromCall { set, definitions }
+            })
+        };
+        sets.into_iter().map(checked).collect()
     }
 
     /// What FROM shows of a call's results: of rows, their columns. With `checks` they fulfil the
@@ -152,13 +156,10 @@ impl Compiler<'_> {
         mut columns: Vec<Output>,
         checks: bool,
     ) -> Result<Vec<Output>> {
-        if let ([only], false) = (columns.as_mut_slice(), call.set.of_records) {
-            if call.is_populated && checks {
-                only.value = self.in_domain(only.value.clone(), only.value.ty)?;
-            }
-            if only.value.ty.row_definition().is_some() {
-                columns = crate::expr::rows::row_outputs(&only.value)?;
-            }
+        if let ([only], false) = (columns.as_slice(), call.set.of_records)
+            && only.value.ty.row_definition().is_some()
+        {
+            columns = crate::expr::rows::row_outputs(&only.value)?;
         }
         for (column, ty) in columns.iter_mut().zip(&call.definitions).filter(|_| checks) {
             column.value = self.in_domain(column.value.clone(), *ty)?;
