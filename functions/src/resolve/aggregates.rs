@@ -192,9 +192,8 @@ fn native_extreme(
     rules: Option<&CollationDefinition>,
 ) -> Resolved {
     let (key, shown): (_, fn(Expr) -> Expr) = match (rules, arg.ty.scalar) {
-        (_, Scalar::Bpchar) if is_repeatable(&arg.expr) => {
-            (padded_key(arg.expr, rules), crate::collation::text_of)
-        }
+        // The compiler computes a volatile argument once, although this key repeats it.
+        (_, Scalar::Bpchar) => (padded_key(arg.expr, rules), crate::collation::text_of),
         (Some(rules), _) => {
             (crate::collation::extreme_key(&arg, rules).expr, crate::collation::text_of)
         }
@@ -205,7 +204,7 @@ fn native_extreme(
     Resolved { function: function(), args: vec![key], distinct: false, result, shown }
 }
 
-/// Whether an expression may stand twice in a key.
+/// Whether an expression can stand twice in a key at little cost.
 fn is_repeatable(expr: &Expr) -> bool {
     !(expr.is_volatile() || has_subquery(expr) || has_call(expr) || waits(expr))
 }
