@@ -11,6 +11,7 @@
 //! | 4 n | the oid of each column's type, little-endian |
 //! | ⌈n/8⌉ | NULL bitmap |
 //! | … | the columns that are not NULL, as those of a stored row ([`crate::row`]) of their type without a modifier |
+//! | … | optionally the name of each column, ended by a zero byte; only in anonymous rows |
 
 use std::hash::Hash;
 use std::sync::LazyLock;
@@ -266,6 +267,23 @@ pub fn decode_record(bytes: &[u8]) -> Result<Vec<(SqlType, Datum)>, RowError> {
         columns.push((ty, field.to_datum(ty)?));
     }
     Ok(columns)
+}
+
+/// Appends the names of its columns to a row that has none.
+pub fn with_names<'n>(record: &[u8], names: impl IntoIterator<Item = &'n str>) -> Bytes {
+    let names = names.into_iter().flat_map(|name| name.bytes().chain([0]));
+    record.iter().copied().chain(names).collect()
+}
+
+/// Returns the names that [`with_names`] has appended to a row, if any.
+pub fn carried_names(record: &[u8]) -> Option<Vec<&str>> {
+    let mut reader = RecordReader::new(record).ok()?;
+    for ty in &reader.types {
+        reader.columns.next_field(*ty).ok()?;
+    }
+    let names = str::from_utf8(reader.columns.unread()).ok()?.strip_suffix('\0')?;
+    let names: Vec<&str> = names.split('\0').collect();
+    (names.len() == reader.types.len()).then_some(names)
 }
 
 /// A type by its oid, among those that the server is born with and those that were interned.

@@ -277,6 +277,11 @@ pub struct RowReader<'a> {
 }
 
 impl<'a> RowReader<'a> {
+    /// Returns the bytes after the columns that have been read.
+    pub(crate) fn unread(&self) -> &'a [u8] {
+        self.rest
+    }
+
     /// Opens a stored row.
     #[inline]
     pub fn new(row: &'a [u8]) -> Result<Self, RowError> {

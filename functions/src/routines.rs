@@ -9,12 +9,13 @@ use std::sync::Arc;
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::ids::Oid;
+use common::tasks::stack;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::ScalarFunction;
 use imbl::OrdMap;
 use types::error::ValueError;
-use types::value::record_text;
+use types::value::record_names;
 
 use crate::user_casts::UserCasts;
 use crate::vectorised::VectorisedFunction;
@@ -279,7 +280,7 @@ pub struct Parts {
 impl Parts {
     /// Whether values of a type may have parts of type `from`.
     pub(crate) fn are_in(from: SqlType, ty: SqlType) -> bool {
-        if ty.without_typmod() == from {
+        if ty.without_typmod() == from || ty.scalar == Scalar::Record {
             return true;
         }
         if ty.is_array {
@@ -300,23 +301,20 @@ impl Parts {
             let is_skipped = self.skips_nulls && value.is_null();
             return Ok(if is_skipped { Datum::Null } else { replace(value) });
         }
-        match (value, ty.row_definition()) {
-            (Datum::Array(array), _) => array
+        match value {
+            Datum::Array(array) => array
                 .try_map(|element| self.replaced(element, ty.element(), replace))
                 .map(Datum::Array),
-            (Datum::Bytea(row), Some(definition)) => {
-                let mut columns = Vec::new();
-                for (_, ty, value) in record_text::named_columns(row, definition)? {
-                    if !Self::are_in(self.from, ty) {
-                        columns.push((ty, value));
-                        continue;
-                    }
+            Datum::Bytea(row) if ty.scalar.is_row() => {
+                let mut columns = record_names::columns(row, ty)?;
+                for (_, ty, value) in columns.iter_mut().filter(|it| Self::are_in(self.from, it.1))
+                {
+                    *value = stack::guarded(|| self.replaced(value, *ty, replace))?;
                     let scalar =
                         if ty.scalar.is_row() { Scalar::Record } else { self.call.result.scalar };
-                    let stored = SqlType { is_array: ty.is_array, ..SqlType::from(scalar) };
-                    columns.push((stored, self.replaced(&value, ty, replace)?));
+                    *ty = SqlType { is_array: ty.is_array, ..SqlType::from(scalar) };
                 }
-                record_text::anonymous(&columns).map(Datum::Bytea)
+                record_names::record(columns)
             }
             _ => Ok(value.clone()),
         }

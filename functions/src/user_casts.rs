@@ -51,6 +51,13 @@ impl UserCasts {
         }
     }
 
+    /// Returns the casts to a type, in a fixed order.
+    pub(crate) fn to(&self, target: SqlType) -> Vec<&UserCast> {
+        let mut found: Vec<_> = self.0.values().filter(|cast| cast.to == target).collect();
+        found.sort_by_key(|cast| cast.from.oid());
+        found
+    }
+
     /// The one between the elements of two types of arrays.
     pub(crate) fn of_elements(&self, from: SqlType, to: SqlType) -> Option<&UserCast> {
         if from.is_array && to.is_array { self.find(from.element(), to.element()) } else { None }

@@ -21,6 +21,7 @@ pub mod multirange;
 pub mod order;
 pub mod range;
 pub mod range_text;
+pub mod record_names;
 pub mod record_text;
 pub mod stored_size;
 pub mod text_input;

@@ -1,13 +1,12 @@
 //! RETURN, and rows as values.
 
-use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::context::SessionSettings;
 use plpgsql::tree::{Fragment, Query};
-use types::value::record_text;
+use types::value::{record_names, record_text};
 
 use crate::conversion::convert;
 use crate::evaluate::in_sql;
@@ -50,8 +49,8 @@ fn shaped(
     settings: &SessionSettings,
 ) -> Result<Datum, Report> {
     let Scalar::Row(wanted) = to.scalar else {
-        let shape = RowType::intern(RowDefinition::anonymous(columns.iter().cloned()));
-        return record_text::of_values(shape.definition(), row).map_err(|error| error.report());
+        let named = columns.iter().zip(row).map(|((name, ty), value)| (name.clone(), *ty, value));
+        return record_names::record(named.collect()).map_err(|error| error.report());
     };
     let expected = wanted.definition().visible().count();
     if expected != row.len() {
@@ -82,6 +81,9 @@ fn converted_row(
     settings: &SessionSettings,
 ) -> Result<Datum, Report> {
     let Datum::Bytea(bytes) = value else { return Ok(Datum::Null) };
+    if to.scalar == Scalar::Record {
+        return record_names::carrying(value, from).map_err(|error| error.report());
+    }
     // Two definitions of one named type have their columns in the same positions.
     let is_named = to.row_definition().is_some_and(|row| !row.is_anonymous());
     let from = if is_named && from == to { to } else { from };

@@ -2,12 +2,12 @@
 
 pub(crate) mod row_shapes;
 
-use common::composites::RowType;
+use common::composites::{RowDefinition, RowType, carried_names};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
 use functions::large_values::copied;
-use types::value::record_text;
+use types::value::{record_names, record_text};
 
 /// What a variable can hold now.
 #[derive(Clone, Copy, Debug)]
@@ -100,12 +100,16 @@ impl Slot {
             _ => None,
         };
         let Datum::Bytea(bytes) = value else { return Ok(Self::Row(row, None)) };
-        let columns = record_text::visible_columns(bytes, ty).map_err(|error| error.report())?;
-        let row = row.unwrap_or_else(|| {
-            let named =
-                columns.iter().enumerate().map(|(at, (ty, _))| (format!("f{}", at + 1), *ty));
-            RowType::intern(common::composites::RowDefinition::anonymous(named))
-        });
-        Ok(Self::Row(Some(row), Some(columns.into_iter().map(|(_, value)| value).collect())))
+        if let Some(row) = row
+            && (!row.definition().is_anonymous() || carried_names(bytes).is_none())
+        {
+            let columns =
+                record_text::visible_columns(bytes, ty).map_err(|error| error.report())?;
+            return Ok(Self::Row(Some(row), Some(columns.into_iter().map(|it| it.1).collect())));
+        }
+        let columns = record_names::columns(bytes, ty).map_err(|error| error.report())?;
+        let named = columns.iter().map(|(name, ty, _)| (name.clone(), *ty));
+        let row = RowType::intern(RowDefinition::anonymous(named));
+        Ok(Self::Row(Some(row), Some(columns.into_iter().map(|(.., value)| value).collect())))
     }
 }

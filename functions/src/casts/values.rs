@@ -12,7 +12,7 @@ use types::format_settings::FormatSettings;
 use types::json::parse::{self, Json};
 use types::numeric::decimal;
 use types::text::bits;
-use types::value::{record_text, text_input, text_output, typmod};
+use types::value::{record_names, record_text, text_input, text_output, typmod};
 
 use super::paths;
 use crate::definition::fail;
@@ -57,6 +57,9 @@ fn convert(
         return elements
             .try_map(|e| cast_value(e, from.element(), to.element(), env))
             .map(Datum::Array);
+    }
+    if from.scalar.is_row() && !from.is_array && to == Scalar::Record.into() {
+        return record_names::carrying(value, from);
     }
     if from.without_typmod() == to.without_typmod() {
         return Ok(value.clone());
@@ -323,14 +326,14 @@ fn cast_row(
     env: &CastEnvironment<'_>,
 ) -> Result<Datum, ValueError> {
     let named = |ty: SqlType| ty.row_definition().filter(|row| !row.is_anonymous());
+    let Some(to) = named(to) else {
+        return record_names::record(record_names::columns(bytes, from)?);
+    };
     let columns = match named(from) {
         Some(_) => record_text::visible_columns(bytes, from)?,
         None => record_text::columns(bytes)?,
     };
-    match named(to) {
-        Some(to) => cast_columns(columns, to, env),
-        None => record_text::anonymous(&columns).map(Datum::Bytea),
-    }
+    cast_columns(columns, to, env)
 }
 
 /// A row of a named type, of these columns.

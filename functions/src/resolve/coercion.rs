@@ -13,7 +13,7 @@ use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Cast;
 use types::error::ValueError;
 use types::system::object_names;
-use types::value::{text_input, typmod};
+use types::value::{record_names, text_input, typmod};
 
 use crate::casts::paths::{self, Path};
 use crate::casts::values::{CastEnvironment, cast_value};
@@ -66,6 +66,7 @@ fn converted(
     if expr.is_unknown() {
         return decide(cx, expr, to, context);
     }
+    let expr = keeping_names(expr, to);
     if expr.ty == to {
         return Ok(expr);
     }
@@ -97,6 +98,16 @@ fn converted(
         }
     }
     built_in(cx, expr, to, context)
+}
+
+/// Makes anonymous rows carry the names of their columns, if the type `to` would give them others.
+pub(super) fn keeping_names(rows: TypedExpr, to: SqlType) -> TypedExpr {
+    if !record_names::differ(rows.ty, to) {
+        return rows;
+    }
+    let record = SqlType { scalar: Scalar::Record, ..rows.ty };
+    let cast = by_function(rows.expr, rows.ty, record, Path::Value, CastContext::Implicit);
+    TypedExpr { expr: cast.expr, ..rows }
 }
 
 /// A built-in cast.

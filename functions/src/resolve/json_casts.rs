@@ -56,10 +56,12 @@ pub(super) fn function_for<'a>(cx: &ExprContext<'a>, ty: SqlType) -> Option<&'a 
 /// A value in which all that has such a cast is `json`. NULL is written without the function.
 fn written(cx: &ExprContext<'_>, mut value: TypedExpr) -> Result<TypedExpr> {
     let json = SqlType::from(Scalar::Json);
-    while let Some(from) = part_with_cast(cx, value.ty)
-        && let Some(cast) = cx.casts().find(from, json)
-        && let Method::Function(function, parameters) = &cast.method
-    {
+    for cast in cx.casts().to(json) {
+        let from = cast.from;
+        let Method::Function(function, parameters) = &cast.method else { continue };
+        if function_for(cx, from).is_none() || !Parts::are_in(from, value.ty) {
+            continue;
+        }
         let part = element_casts::part(from);
         let call = call_of_cast(cx, (function, *parameters), part, json, CastContext::Explicit)?;
         value = with_json(value.ty, from.without_typmod())
@@ -80,7 +82,7 @@ fn with_json(ty: SqlType, from: SqlType) -> Option<SqlType> {
     if ty.without_typmod() == from {
         return Some(Scalar::Json.into());
     }
-    if !Parts::are_in(from, ty) {
+    if ty.scalar == Scalar::Record || !Parts::are_in(from, ty) {
         return Some(ty);
     }
     if ty.is_array {
@@ -90,15 +92,4 @@ fn with_json(ty: SqlType, from: SqlType) -> Option<SqlType> {
     let columns = columns.map(|(_, it)| Some((it.name.clone(), with_json(it.ty, from)?)));
     let columns = columns.collect::<Option<Vec<_>>>()?;
     Some(Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into())
-}
-
-/// The first type with such a cast among a type, its elements and its columns.
-fn part_with_cast(cx: &ExprContext<'_>, ty: SqlType) -> Option<SqlType> {
-    if ty.is_array {
-        return part_with_cast(cx, ty.element());
-    }
-    match ty.row_definition() {
-        Some(row) => row.visible().find_map(|(_, column)| part_with_cast(cx, column.ty)),
-        None => function_for(cx, ty).map(|_| ty),
-    }
 }

@@ -15,7 +15,7 @@ use crate::definition::{ArgType, Body, Build, Definition};
 use crate::error::Result;
 use crate::library::text_search;
 use crate::literals::constant;
-use crate::resolve::coercion::{coerce, leave_open};
+use crate::resolve::coercion::{coerce, keeping_names, leave_open};
 use crate::resolve::json_casts;
 use crate::resolve::polymorphic_types::Polymorphs;
 use crate::typed_expr::TypedExpr;
@@ -366,6 +366,8 @@ pub(crate) fn cast_arguments(
         cast.push(if is_record {
             arg
         } else if arg.ty.without_typmod() == target {
+            let arg =
+                if signature.result.scalar.is_row() { keeping_names(arg, target) } else { arg };
             TypedExpr { ty: SqlType { alias: target.alias, ..arg.ty }, ..arg }
         } else {
             coerce(cx, arg, target, CastContext::Implicit)?

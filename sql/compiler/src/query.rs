@@ -132,7 +132,8 @@ impl Compiler<'_> {
     pub(crate) fn cast_columns(&self, relation: Relation, types: &[SqlType]) -> Result<Relation> {
         let mut outputs = Vec::with_capacity(types.len());
         for (column, ty) in relation.columns.into_iter().zip(types) {
-            let same = column.value.ty == *ty && ty.scalar != Scalar::Numeric;
+            let same =
+                column.value.ty == *ty && ty.scalar != Scalar::Numeric && !ty.scalar.is_row();
             let value = if same {
                 column.value
             } else {

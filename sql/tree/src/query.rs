@@ -118,6 +118,11 @@ pub struct Search {
     pub columns: Vec<usize>,
 }
 
+impl Search {
+    /// The name of the first field in the rows of BREADTH FIRST.
+    pub const DEPTH: &str = "*DEPTH*";
+}
+
 /// CYCLE, with the positions of its columns and the two values of its mark.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Cycle {

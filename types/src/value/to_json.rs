@@ -9,7 +9,7 @@ use crate::format_settings::{DateFormat, FormatSettings};
 use crate::hstore::Hstore;
 use crate::json::write_string;
 use crate::size;
-use crate::value::{record_text, text_output};
+use crate::value::{record_names, text_output};
 
 /// `to_json`: any value as a `json`. [`crate::json::to_jsonb`] of it is `to_jsonb` of the value.
 pub fn from_datum(value: &Datum, ty: SqlType, settings: &FormatSettings) -> String {
@@ -33,21 +33,7 @@ fn write_row(
     out: &mut String,
 ) {
     out.push('{');
-    let columns = match ty.row_definition() {
-        Some(definition) => record_text::named_columns(row, definition).map(|columns| {
-            columns
-                .into_iter()
-                .map(|(name, ty, value)| (name.to_owned(), ty, value))
-                .collect::<Vec<_>>()
-        }),
-        None => record_text::columns(row).map(|columns| {
-            columns
-                .into_iter()
-                .zip(1..)
-                .map(|((ty, value), at)| (format!("f{at}"), ty, value))
-                .collect()
-        }),
-    };
+    let columns = record_names::columns(row, ty);
     for (at, (name, ty, value)) in columns.unwrap_or_default().into_iter().enumerate() {
         if at > 0 {
             out.push_str(separator);

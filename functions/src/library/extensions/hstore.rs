@@ -197,18 +197,12 @@ fn of_arrays(args: &Args<'_>) -> Value {
 /// The columns of the first argument, which may be NULL.
 fn columns(args: &Args<'_>) -> Result<Vec<(String, common::types::SqlType, Datum)>, ValueError> {
     Ok(match (args.ty(0).row_definition(), args.bytes(0).ok()) {
-        (Some(of), Some(row)) => record_text::named_columns(row, of)?
-            .into_iter()
-            .map(|(name, ty, value)| (name.into(), ty, value))
-            .collect(),
+        (_, Some(row)) if args.ty(0).scalar.is_row() => {
+            types::value::record_names::columns(row, args.ty(0))?
+        }
         (Some(of), None) => {
             of.visible().map(|(_, column)| (column.name.clone(), column.ty, Datum::Null)).collect()
         }
-        (None, Some(row)) if args.ty(0) == Scalar::Record.into() => record_text::columns(row)?
-            .into_iter()
-            .zip(1..)
-            .map(|((ty, value), at)| (format!("f{at}"), ty, value))
-            .collect(),
         _ => return fail(SqlState::DATATYPE_MISMATCH, "first argument must be a rowtype"),
     })
 }

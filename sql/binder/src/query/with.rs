@@ -14,7 +14,7 @@ use crate::context::Binder;
 use crate::error::{BindError, Result};
 use crate::query::recursion::{in_order_of_need, named, names};
 use crate::scope::{Environment, KnownCte, Place, renamed};
-use crate::typing::{numbered, record_of};
+use crate::typing::record_of;
 
 impl Binder<'_> {
     /// The WITH clause of a query, and the names that it brings into scope.
@@ -114,7 +114,9 @@ impl Binder<'_> {
     ) -> Result<()> {
         let (own, mut added) = (&cte.item.columns, Vec::new());
         let row = |first: Option<SqlType>, columns: &[usize]| {
-            record_of(numbered(first.into_iter().chain(columns.iter().map(|at| own[*at].ty))))
+            let depth = first.map(|ty| (Search::DEPTH.to_owned(), ty));
+            let named = columns.iter().map(|at| (own[*at].name.clone(), own[*at].ty));
+            record_of(depth.into_iter().chain(named))
         };
         if let Some(ast::Search { is_depth_first, columns, sequence, span }) = &written.search {
             let columns = positions("search", columns, own, *span)?;

@@ -16,7 +16,7 @@ use crate::context::environment::Environment;
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::Scope;
 use crate::error::{CompileError, Result};
-use crate::expr::rows::{constructor, field};
+use crate::expr::rows::field;
 
 /// The recursive term, which also gives the added columns of the row that each row was found from.
 pub(super) fn carrying_added_columns<'t>(cte: &tree::Cte, step: &'t Query) -> Cow<'t, Query> {
@@ -52,9 +52,10 @@ impl Compiler<'_> {
         let own = columns.len() - if is_step { cte.added_columns() } else { 0 };
         let mut carried = columns.split_off(own).into_iter().map(|column| column.value);
         let row = |first: Option<TypedExpr>, of: &[usize]| {
-            constructor(
-                first.into_iter().chain(of.iter().map(|at| columns[*at].value.clone())).collect(),
-            )
+            let depth = first.map(|value| (Search::DEPTH.to_owned(), value));
+            let named =
+                |at: &usize| (cte.item.columns[*at].name.clone(), columns[*at].value.clone());
+            resolve::row_value(depth.into_iter().chain(of.iter().map(named)).collect(), None, false)
         };
         let path = |before: Option<TypedExpr>, of: &[usize]| match before {
             Some(before) => self.call("array_append", vec![before, row(None, of)]),

@@ -1,0 +1,86 @@
+//! The names of a row's columns.
+//!
+//! A row's type usually gives them. A row that becomes a plain `record`, or that shares a column
+//! with anonymous rows of other names, carries them in its value instead. Comparisons ignore them.
+
+use common::composites::{carried_names, with_names};
+use common::datum::Datum;
+use common::tasks::stack;
+use common::types::{Scalar, SqlType};
+
+use crate::error::ValueError;
+use crate::value::record_text;
+
+/// A column of a row: its name, type and value.
+pub type NamedColumn = (String, SqlType, Datum);
+
+/// Returns the visible columns of a row of type `ty`. The names that it carries come before those
+/// of its type; without either they are `f1`, `f2` and so on.
+pub fn columns(row: &[u8], ty: SqlType) -> Result<Vec<NamedColumn>, ValueError> {
+    let carried = if is_anonymous(ty) { carried_names(row) } else { None };
+    if let (None, Some(definition)) = (&carried, ty.row_definition()) {
+        let all = record_text::named_columns(row, definition)?.into_iter();
+        return Ok(all.map(|(name, ty, value)| (name.to_owned(), ty, value)).collect());
+    }
+    let name = |at: usize| carried.as_ref().map_or_else(|| default_name(at), |it| it[at].into());
+    let all = record_text::columns(row)?.into_iter().enumerate();
+    Ok(all.map(|(at, (ty, value))| (name(at), ty, value)).collect())
+}
+
+/// Builds a `record` that carries its names, as do the anonymous rows inside it.
+pub fn record(columns: Vec<NamedColumn>) -> Result<Datum, ValueError> {
+    let mut names = Vec::with_capacity(columns.len());
+    let mut values = Vec::with_capacity(columns.len());
+    for (name, ty, value) in columns {
+        names.push(name);
+        values.push(match is_anonymous(ty) {
+            true => (ty, stack::guarded(|| carrying(&value, ty))?),
+            false => (ty, value),
+        });
+    }
+    let row = record_text::anonymous(&values)?;
+    Ok(Datum::Bytea(with_names(&row, names.iter().map(String::as_str))))
+}
+
+/// Makes a row of type `ty`, or each row of an array, a `record` that carries its names.
+pub fn carrying(value: &Datum, ty: SqlType) -> Result<Datum, ValueError> {
+    match value {
+        Datum::Array(rows) => rows.try_map(|row| carrying(row, ty.element())).map(Datum::Array),
+        Datum::Bytea(row) if carried_names(row).is_none() => record(columns(row, ty)?),
+        other => Ok(other.clone()),
+    }
+}
+
+/// Whether anonymous rows of type `from` would get other names if they were read as `to`.
+pub fn differ(from: SqlType, to: SqlType) -> bool {
+    if !is_anonymous(from) || !is_anonymous(to) || from.is_array != to.is_array {
+        return false;
+    }
+    let record = |like: SqlType| SqlType { scalar: Scalar::Record, ..like };
+    stack::guarded(|| match (from.scalar, to.scalar) {
+        (Scalar::Row(one), Scalar::Row(other)) if one.fingerprint() == other.fingerprint() => false,
+        (Scalar::Row(one), Scalar::Row(other)) => {
+            let one = &one.definition().attributes;
+            let other = &other.definition().attributes;
+            one.len() != other.len()
+                || one.iter().zip(other).any(|(a, b)| a.name != b.name || differ(a.ty, b.ty))
+        }
+        (Scalar::Row(known), _) | (_, Scalar::Row(known)) => {
+            let mut fields = known.definition().visible();
+            fields.any(|(at, it)| it.name != default_name(at) || differ(it.ty, record(it.ty)))
+        }
+        _ => false,
+    })
+}
+
+/// Whether a type is that of anonymous rows, or of arrays of them.
+fn is_anonymous(ty: SqlType) -> bool {
+    match ty.scalar {
+        Scalar::Row(row) => row.definition().is_anonymous(),
+        other => other == Scalar::Record,
+    }
+}
+
+fn default_name(position: usize) -> String {
+    format!("f{}", position + 1)
+}
