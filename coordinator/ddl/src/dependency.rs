@@ -4,7 +4,8 @@
 //! There is one file for each kind of object that others depend on: relations, columns, unique
 //! keys, routines, casts and types. `constant_dependents` has the definitions that only name an
 //! object, `body_dependents` the routines whose bodies use one, and `field_dependents` the
-//! constants that depend on the type of a field.
+//! constants that depend on the type of a field. `remaining_callers` removes the calls that a
+//! statement has left without their function.
 
 pub(crate) mod body_dependents;
 pub(crate) mod cast_dependents;
@@ -14,5 +15,6 @@ pub(crate) mod extension_dependents;
 pub(crate) mod field_dependents;
 pub(crate) mod key_dependents;
 pub(crate) mod relation_dependents;
+pub(crate) mod remaining_callers;
 pub(crate) mod routine_dependents;
 pub(crate) mod type_dependents;

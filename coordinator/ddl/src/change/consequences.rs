@@ -5,6 +5,7 @@
 //! - The key of a composite value has each of its attributes. So a table is rewritten if a type in
 //!   its storage key, or in the key of one of its indexes, has gained or lost one. Rows are not
 //!   moved between declarative partitions, so a hash key changes only while there are none.
+//! - No definition calls a dropped function or operator ([`remaining_callers`]).
 //! - No definition changes its meaning with a new or dropped cast ([`cast_dependents`]).
 //! - A routine follows what its body uses ([`body_dependents`]).
 
@@ -25,7 +26,8 @@ use schema::schema_view::SchemaView;
 
 use crate::change::transaction::NewestRows;
 use crate::definition::table_builder::compare_bytes;
-use crate::dependency::{body_dependents, cast_dependents};
+use crate::dependency::{body_dependents, cast_dependents, remaining_callers};
+use crate::lookup::context::DdlContext;
 use crate::sequence;
 use crate::table::partition_bounds::refuse_other_hash;
 use crate::table::rewrite::{Rewrite, rewrite};
@@ -49,16 +51,39 @@ impl Consequences {
         Self { view, committed, changes }
     }
 
+    /// Lets definitions follow the changes, and then the changes that this causes.
+    async fn follow_dependencies(
+        &self,
+        session: &mut SessionState,
+        cascade: bool,
+    ) -> Result<(), Report> {
+        let mut followed = self.changes;
+        // A further round takes place only if the last one has dropped something that is called.
+        while let Some(own) = session.schema_changes.as_ref().filter(|own| own.len() > followed) {
+            let changes = own.since(followed);
+            let drops_callee = |it: &Change| {
+                matches!(it, Change::DropRoutine(_) | Change::DropOperator(_) | Change::DropCast(_))
+            };
+            if followed > self.changes && !changes.iter().any(drops_callee) {
+                break;
+            }
+            followed = own.len();
+            let before =
+                DdlContext { state: Arc::clone(self.view.state()), ..DdlContext::of(session) };
+            remaining_callers::follow(session, &before, &changes, cascade).await?;
+            cast_dependents::follow(session, &before, &changes, cascade).await?;
+            body_dependents::follow(session, &self.view, cascade).await?;
+        }
+        Ok(())
+    }
+
     /// The statement has made its changes, with CASCADE or without.
     pub(crate) async fn carry_out(
         self,
         session: &mut SessionState,
         cascade: bool,
     ) -> Result<(), Report> {
-        if session.schema_changes.as_ref().is_some_and(|own| own.len() > self.changes) {
-            Box::pin(cast_dependents::follow(session, &self.view, self.changes, cascade)).await?;
-            Box::pin(body_dependents::follow(session, &self.view, cascade)).await?;
-        }
+        Box::pin(self.follow_dependencies(session, cascade)).await?;
         let Some(own) = &session.schema_changes else { return Ok(()) };
         let changes = own.since(self.changes);
         for change in &changes {

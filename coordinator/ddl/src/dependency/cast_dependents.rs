@@ -4,46 +4,43 @@
 //! So a cast can neither be dropped under a definition, nor replace the built-in conversion that
 //! one uses. If a cast goes with its function, CASCADE drops the definitions too.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use binder::cast_context;
 use catalog::format_14::Defined;
 use catalog::objects::operators::{self, Cast, CastMethod};
-use catalog::objects::routines::Routine;
+use catalog::objects::routines::RoutineType;
 use catalog::state::changes::Change;
+use common::composites::{RowDefinition, RowType};
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::error::{Report, SqlError};
-use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::tasks::stack;
-use common::types::SqlType;
+use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
 use functions::context::{CastContext, ExprContext, ParameterTypes, SessionSettings};
 use functions::resolve;
-use schema::schema_view::SchemaView;
 use tree::stored::decode;
 use tree::{Assignment, Body, Compared, Expr, InsertedRows, Kind, MergeAction, Node, Query};
 
-use crate::change::proposal::propose_now;
 use crate::dependency::constant_dependents::described;
-use crate::dependency::routine_dependents::{Removals, users};
+use crate::dependency::remaining_callers::{LostObject, definitions_of};
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{describe_cast, describe_policy, describe_rule};
-use crate::routine::callers::without_callers;
 
-/// Checks the casts that a statement has created or dropped. Its changes follow the transaction's
-/// first `earlier` ones, which gave `before`. Fails with 0A000 if a definition would change.
+/// Checks the casts that `changes` have created in the catalog `before`, or dropped from it. Fails
+/// with 0A000 if a definition would change.
 pub(crate) async fn follow(
     session: &mut SessionState,
-    before: &SchemaView,
-    earlier: usize,
+    before: &DdlContext,
+    changes: &[Change],
     cascade: bool,
 ) -> Result<(), Report> {
-    let changes = session.schema_changes.as_ref().map(|own| own.since(earlier));
-    for change in changes.unwrap_or_default() {
-        let (Change::DropCast(oid) | Change::PutCast(Cast { oid, .. })) = change else { continue };
-        let old = before.state().casts().find(|cast| cast.oid == oid).cloned();
+    for change in changes {
+        let (Change::DropCast(oid) | Change::PutCast(Cast { oid, .. })) = *change else { continue };
+        let old = before.state.casts().find(|cast| cast.oid == oid).cloned();
         let new = session.state().casts().find(|cast| cast.oid == oid).cloned();
         let is_new = new.is_some();
         // A cast of a domain is never used.
@@ -51,7 +48,7 @@ pub(crate) async fn follow(
         let Some(cast) = old.xor(new).filter(is_used) else { continue };
         let changed = ChangedCast { cast, is_new };
         if let CastMethod::Function(function) = changed.cast.method
-            && before.state().routine(function).is_some()
+            && before.state.routine(function).is_some()
             && session.state().routine(function).is_none()
         {
             changed.drop_users(session, cascade).await?;
@@ -77,38 +74,66 @@ struct Conversion {
     context: CastContext,
 }
 
+/// A search through the definitions of one state of the catalog.
+struct Search<'c> {
+    context: &'c DdlContext,
+    /// A conversion whose target is not recorded counts as a use.
+    if_possible: bool,
+    /// The type that a definition's value is assigned to, by the definition's address.
+    results: HashMap<usize, SqlType>,
+}
+
+impl<'c> Search<'c> {
+    fn new(context: &'c DdlContext, if_possible: bool) -> Self {
+        let state = &context.state;
+        let boolean = SqlType::from(Scalar::Bool);
+        let mut results = HashMap::new();
+        let mut add = |stored: Option<&Stored>, ty: SqlType| {
+            results.extend(stored.map(|it| (std::ptr::from_ref(it).addr(), ty)));
+        };
+        for table in state.tables() {
+            table.columns.iter().for_each(|it| add(it.default.as_ref(), it.ty));
+            table.checks.iter().for_each(|it| add(Some(&it.expression), boolean));
+            table.triggers.iter().for_each(|it| add(it.condition.as_ref(), boolean));
+            for index in state.indexes_of(table) {
+                add(index.predicate.as_ref().map(|it| &it.definition), boolean);
+            }
+        }
+        for view in state.views() {
+            view.defaults.iter().zip(&view.columns).for_each(|(it, of)| add(it.as_ref(), of.1));
+        }
+        for domain in state.all_user_types().filter_map(|it| it.domain()) {
+            add(domain.default.as_ref(), domain.base);
+            domain.checks.iter().for_each(|it| add(Some(&it.expression), boolean));
+        }
+        for routine in state.routines() {
+            let defaults = routine.arguments.iter().map(|it| (it.default.as_ref(), &it.ty));
+            for (stored, ty) in defaults.chain([(routine.resolved.last(), &routine.result)]) {
+                if let RoutineType::Value(ty) = ty {
+                    add(stored, *ty);
+                }
+            }
+        }
+        Self { context, if_possible, results }
+    }
+}
+
 impl ChangedCast {
     async fn drop_users(&self, session: &mut SessionState, cascade: bool) -> Result<(), Report> {
         let context = DdlContext::of(session);
-        let name = describe_cast(&self.cast);
         // A definition that only may use the cast is not dropped, and so refuses the statement.
-        let uses = |stored: &Stored| self.affects(stored, &context, false);
-        let mut removals = Removals::default();
-        removals.add_found(&context, users(&context, None, &uses), &name, None)?;
-        let routines = context.state.routines().filter(|it| definitions_of(it).any(uses));
-        let routines: Vec<Oid> = routines.map(|it| it.oid).collect();
-        for oid in &routines {
-            removals.add(*oid, described(&context, *oid), &name, Vec::new());
-        }
-        let changes = removals.decided(session, &name, cascade)?;
-        if !changes.is_empty() {
-            propose_now(session, &changes).await?;
-        }
-        for oid in routines {
-            let context = DdlContext::of(session);
-            let Some(routine) = context.state.routine(oid) else { continue };
-            let mut changes = without_callers(session, &context, routine, true)?;
-            changes.push(Change::DropRoutine(oid));
-            propose_now(session, &changes).await?;
-        }
-        Ok(())
+        let search = Search::new(&context, false);
+        let is_used_by = &|stored: &Stored| self.affects(stored, &search);
+        let lost = LostObject { name: describe_cast(&self.cast), oid: None, is_used_by };
+        lost.drop_users(session, &context, cascade).await
     }
 
     /// A dump may list a definition before the cast that it uses, but lists indexes after all
     /// casts. So a restore passes `only_indexes`.
     fn refuse_users(&self, context: &DdlContext, only_indexes: bool) -> Result<(), Report> {
         let state = &context.state;
-        let uses = |stored: &Stored| self.affects(stored, context, !self.is_new);
+        let search = Search::new(context, !self.is_new);
+        let uses = |stored: &Stored| self.affects(stored, &search);
         let mut found = Vec::new();
         macro_rules! search {
             ($objects:expr, |$it:ident| $name:expr) => {
@@ -137,11 +162,16 @@ impl ChangedCast {
             .with_hint("Drop these definitions first, and create them again afterwards."))
     }
 
-    /// Whether a definition changes its meaning. With `if_possible`, that counts for a conversion
-    /// whose target is not recorded.
-    fn affects(&self, stored: &Stored, context: &DdlContext, if_possible: bool) -> bool {
-        let Stored::Tree(stored) = stored else { return false };
-        let Ok(decoded) = decode(stored, &context.settings.types) else { return false };
+    /// Whether a definition changes its meaning.
+    fn affects(&self, stored: &Stored, search: &Search<'_>) -> bool {
+        let Search { context, if_possible, .. } = *search;
+        let Stored::Tree(tree) = stored else { return false };
+        let Ok(decoded) = decode(tree, &context.settings.types) else { return false };
+        if let Some(to) = search.results.get(&std::ptr::from_ref(stored).addr())
+            && self.changes(result_of(&decoded.tree, *to))
+        {
+            return true;
+        }
         Node::Expr(&decoded.tree).walk(|_| true).any(|node| {
             let conversions = match node {
                 Node::Expr(value) if self.makes_ambiguous(value, &context.settings) => return true,
@@ -211,12 +241,23 @@ impl ChangedCast {
     }
 }
 
-fn definitions_of(routine: &Routine) -> impl Iterator<Item = &Stored> {
-    routine.definitions().chain(&routine.resolved)
-}
-
 fn is_same(one: SqlType, other: SqlType) -> bool {
     one.without_typmod() == other.without_typmod()
+}
+
+/// Returns the conversion that assigns the value of a definition to the type `to`.
+fn result_of(root: &Expr, to: SqlType) -> Conversion {
+    let from = match &root.kind {
+        Kind::Subquery(query) => match query.columns().as_slice() {
+            [(_, only)] => *only,
+            all => {
+                let columns = all.iter().map(|(name, ty)| ((*name).to_owned(), *ty));
+                Scalar::Row(RowType::intern(RowDefinition::anonymous(columns))).into()
+            }
+        },
+        _ => root.ty,
+    };
+    Conversion { from, to: Some(to), context: CastContext::Assignment }
 }
 
 /// Returns the conversions of an expression's own operands. Not all of them have a node.

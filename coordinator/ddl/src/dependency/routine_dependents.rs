@@ -20,8 +20,10 @@ use common::user_types::{UserType, UserTypeKind};
 use executor::session::SessionState;
 use types::text::quoting::quote_ident;
 
-use crate::dependency::column_dependents::drop_plain_column;
-use crate::dependency::relation_dependents::{drop_view_change, views_reading};
+use crate::dependency::column_dependents::{drop_plain_column, views_on};
+use crate::dependency::relation_dependents::{
+    drop_view_change, policies_reading, rules_using, views_reading,
+};
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{
     cascades_to, describe_cast, describe_policy, describe_relation, describe_rule,
@@ -134,6 +136,9 @@ impl Removals {
                     ));
                     self.changes.push(drop_view_change(&context.state, dependent.view.oid));
                 }
+            }
+            if let Caller::Column(table, attnum) = &caller {
+                self.add_found(context, readers(context, table, *attnum), &lines[0].0, made)?;
             }
             self.remove(context, caller)?;
             match self.found.iter_mut().find(|(known, _)| Some(*known) == made) {
@@ -305,6 +310,21 @@ pub(crate) fn users(
                 Caller::TypeCheck(Arc::clone(ty), check.oid),
             )
         }));
+    }
+    found
+}
+
+/// Returns the views, policies and rules that read a column.
+fn readers(context: &DdlContext, table: &Table, attnum: i16) -> Found {
+    let mut found = Vec::new();
+    for rule in rules_using(&context.state, table.oid, Some(attnum)) {
+        found.push((rule.oid, describe_rule(context, &rule), Caller::Rule(rule.oid)));
+    }
+    for policy in policies_reading(&context.state, table.oid, Some(attnum)) {
+        found.push((policy.oid, describe_policy(context, &policy), Caller::Policy(policy.oid)));
+    }
+    for view in views_on(context, table, attnum) {
+        found.push((view.oid, describe_relation(context, view.oid), Caller::View(view.oid)));
     }
     found
 }
