@@ -134,16 +134,14 @@ impl Compiler<'_> {
                 *ty = record;
             }
         }
-        let is_populated = name.ends_with("_populate_recordset");
+        let is_populated = resolve::is_defined_record_set(name)
+            || name.ends_with("_populate_recordset")
+            || name.ends_with("_populate_record") && record.is_some();
         let checked = |set: SetReturning| {
-            let definitions = item.definitions.iter().map(|(_, ty)| *ty).collect();
-            Ok(if resolve::is_defined_record_set(name) {
-                FromCall { set: self.set_in_domain(set)?, definitions: Vec::new() }
-            } else if is_populated {
-                FromCall { set: self.set_in_domain(set)?, definitions }
-            } else {
-                FromCall { set, definitions }
-            })
+            if is_populated {
+                return Ok(FromCall { set: self.set_in_domain(set)?, definitions: Vec::new() });
+            }
+            Ok(FromCall { set, definitions: item.definitions.iter().map(|(_, ty)| *ty).collect() })
         };
         sets.into_iter().map(checked).collect()
     }
