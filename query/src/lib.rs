@@ -15,6 +15,7 @@
 //! | [`row_expression`], [`stored_expression`] | expressions over one row, without a plan; those that the catalog stores for indexes |
 //! | [`row_program`] | an UPDATE or DELETE of one row, for the row's owner |
 //! | [`context`], [`freshness`], [`read_log`] | a statement's context, how fresh its index reads must be, and what a serializable transaction has read |
+//! | [`replacement`] | the mark of a row that has taken another row's key in one commit |
 //! | [`system`] | system relations |
 //! | [`sampled_table`] | a table under TABLESAMPLE SYSTEM |
 //! | [`inverted`] | the tokens of GIN indexes |
@@ -35,6 +36,7 @@ pub mod memory;
 pub mod optimizer;
 pub mod planner;
 pub mod read_log;
+pub mod replacement;
 pub mod row_expression;
 pub mod row_program;
 pub mod sampled_table;

@@ -5,8 +5,10 @@
 //! block, and to the savepoint after which it was declared; one WITH HOLD has all its rows read
 //! when the block commits, and stays until the session ends. Portals of the protocol become cursors
 //! when a statement names them. WHERE CURRENT OF finds a cursor's row by its key, which it follows
-//! through the transaction's own changes ([`MovedRows`]).
+//! through the transaction's own changes ([`MovedRows`]), but not through those of others
+//! (`lost_rows`).
 
+pub(crate) mod lost_rows;
 pub mod paced;
 pub mod pinned;
 pub(crate) mod scroll;
@@ -26,6 +28,7 @@ use common::sqlstate::SqlState;
 use compiler::bound::{BoundStatement, OutputColumn};
 use parking_lot::Mutex;
 use schema::write_set::WriteSet;
+use txn::snapshots::Snapshot;
 use txn::transaction::moved_rows::MovedRows;
 
 use crate::prepared::Prepared;
@@ -80,6 +83,9 @@ pub struct Cursor {
     moves: AtomicU64,
     /// The row where it stands, as far as its keys are known.
     current: Mutex<Option<(RecordBatch, usize)>>,
+    /// The key and the table of the last of its rows that another transaction was found to have
+    /// deleted.
+    deleted: Mutex<Option<(Vec<u8>, Oid)>>,
 }
 
 impl Cursor {
@@ -101,6 +107,7 @@ impl Cursor {
             failed: AtomicBool::new(false),
             moves: AtomicU64::new(0),
             current: Mutex::default(),
+            deleted: Mutex::default(),
         }
     }
 
@@ -176,6 +183,8 @@ struct Entry {
     cursor: Arc<Cursor>,
     /// How many savepoints its block had when it was made; `None`: it has outlived its block.
     level: Option<usize>,
+    /// Its snapshot, if WHERE CURRENT OF can name its rows and it does not lock them.
+    snapshot: Option<Arc<Snapshot>>,
 }
 
 /// The cursors of a session by name.
@@ -218,8 +227,15 @@ impl Cursors {
         }
         let name = parts.name.clone();
         let cursor = Arc::new(Cursor::new(parts, self.moved.steps()));
-        cursors.insert(name, Entry { cursor, level: Some(level) });
+        cursors.insert(name, Entry { cursor, level: Some(level), snapshot: None });
         Ok(())
+    }
+
+    /// Keeps the versions from a cursor's snapshot on, until it is closed or its block ends.
+    fn keep_snapshot(&self, name: &str, snapshot: Option<Arc<Snapshot>>) {
+        if let Some(entry) = self.by_name.lock().get_mut(name) {
+            entry.snapshot = snapshot;
+        }
     }
 
     /// The cursor of that name.
@@ -280,7 +296,7 @@ impl Cursors {
     }
 
     /// The present key of the row of a table where a cursor stands, and the table that the row is
-    /// in. The key of a row that the transaction has deleted is empty.
+    /// in. The key of a row that has been deleted is empty.
     pub fn row_key(
         &self,
         now: &CatalogState,
@@ -289,7 +305,15 @@ impl Cursors {
         relation_name: &str,
     ) -> Result<(Vec<u8>, Oid), Report> {
         let cursor = self.get(name).ok_or_else(|| missing(name))?;
-        let (key, table) = cursor.row_key(relation, relation_name)?;
+        if self.by_name.lock().get(name).is_some_and(|entry| entry.level.is_none()) {
+            let message = format!("cursor \"{name}\" is held from a previous transaction");
+            return Err(Report::new(SqlState::INVALID_CURSOR_STATE, message));
+        }
+        let row = cursor.row_key(relation, relation_name)?;
+        if cursor.deleted.lock().as_ref() == Some(&row) {
+            return Ok((Vec::new(), row.1));
+        }
+        let (key, table) = row;
         let [before, after] =
             [&*cursor.state, now].map(|state| state.table(table).map(|table| table.storage));
         let storage = before
@@ -320,6 +344,7 @@ impl Cursors {
         self.by_name.lock().retain(|_, entry| {
             let stays = entry.level.is_none() || (committed && entry.cursor.is_holdable);
             entry.level = None;
+            entry.snapshot = None;
             stays
         });
     }

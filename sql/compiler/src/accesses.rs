@@ -63,6 +63,8 @@ pub struct Accesses {
     /// The name of a materialized view that is read and has not been populated. The statement can
     /// be part of a definition, but it cannot run.
     pub unpopulated: Option<String>,
+    /// The cursors that WHERE CURRENT OF names, each with the table that is changed.
+    pub cursors: Vec<(String, Oid)>,
 }
 
 impl Accesses {

@@ -461,6 +461,8 @@ pub struct BoundDeclare {
     /// `None`: neither SCROLL nor NO SCROLL.
     pub scroll: Option<bool>,
     pub hold: bool,
+    /// Whether it has a locking clause.
+    pub locks_rows: bool,
     /// The tables whose rows' keys follow the columns of the query, and after each key the
     /// oid of the row's own table.
     pub keys: Vec<Oid>,

@@ -114,6 +114,8 @@ pub(crate) struct Participant {
     pub(crate) aborting: Flag,
     pub(crate) dependencies: Mutex<Vec<Dependency>>,
     pub(super) hidden: Mutex<HiddenRows>,
+    /// The relations in which it has deleted rows.
+    pub(super) deleted_from: Mutex<BTreeSet<RelationId>>,
     /// The number of the client's session that it belongs to; 0 as long as no call has named it.
     session: AtomicI32,
     phase: Mutex<Phase>,
@@ -145,6 +147,7 @@ impl Participant {
             aborting: Flag::default(),
             dependencies: Mutex::default(),
             hidden: Mutex::default(),
+            deleted_from: Mutex::default(),
             session: AtomicI32::new(0),
             phase: Mutex::new(Phase::Open),
             phase_changed: Notify::new(),

@@ -6,12 +6,13 @@
 //! of relation and key, rows before entries: two statements that commit by themselves never wait
 //! for each other in a circle.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::state::CatalogState;
 use common::ids::{Oid, OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
+use query::replacement;
 use rpc::locks::{LockMode, LockWait};
 use rpc::worker_api::{PartitionWrites, Precondition, RowWrite, WriteOutcome};
 use smallvec::SmallVec;
@@ -67,6 +68,8 @@ struct Planner {
     targets: SmallVec<[Arc<Target>; 4]>,
     /// A key is written twice in this request.
     repeats: bool,
+    /// Those of its relations in which earlier requests of the transaction have deleted rows.
+    deleted_from: BTreeSet<RelationId>,
     plan: Plan,
     edits: Edits,
     removed: HashSet<(RelationId, Bytes)>,
@@ -98,6 +101,7 @@ pub(crate) async fn plan(
     let own = participant.map(|participant| participant.id);
     let targets =
         parts.iter().map(|p| core.targets.get(&state, p.relation, own)).collect::<Result<_>>()?;
+    let deleted_from = participant.map(|it| note_deletions(it, &parts)).unwrap_or_default();
     let mut planner = Planner {
         engine: Arc::clone(&core.engine),
         parts,
@@ -105,6 +109,7 @@ pub(crate) async fn plan(
         dependencies: participant.map(|it| it.dependencies.lock().clone()).unwrap_or_default(),
         targets,
         repeats,
+        deleted_from,
         plan: Plan::default(),
         edits: Edits::new(),
         removed: HashSet::new(),
@@ -125,6 +130,16 @@ pub(crate) async fn plan(
     }
     planner.add_edits();
     Ok(Planned::Ready(planner.plan))
+}
+
+/// Notes the relations that a request deletes from. Returns those of its relations that were noted
+/// before.
+fn note_deletions(participant: &Participant, parts: &[PartitionWrites]) -> BTreeSet<RelationId> {
+    let mut noted = participant.deleted_from.lock();
+    let earlier = parts.iter().map(|part| part.relation).filter(|it| noted.contains(it)).collect();
+    let deleting = parts.iter().filter(|part| part.writes.iter().any(|write| write.row.is_none()));
+    noted.extend(deleting.map(|part| part.relation));
+    earlier
 }
 
 /// Locks the rows that are written. Returns whether one is written twice.
@@ -198,6 +213,7 @@ impl Planner {
             dependencies: Vec::new(),
             targets: SmallVec::new(),
             repeats: false,
+            deleted_from: BTreeSet::new(),
             plan: Plan::default(),
             edits: Edits::new(),
             removed: HashSet::new(),
@@ -259,7 +275,9 @@ impl Planner {
         let reader = (Timestamp::MAX, self.own.map(OwnWrites::all));
         for (write_at, write) in (0_u32..).zip(&part.writes) {
             let at = (part_at, write_at);
+            let may_replace = target.is_table && write.row.is_some() && self.may_replace(part);
             let must_read = target.is_fed
+                || may_replace
                 || !target.indexes.is_empty()
                 || write.precondition != Precondition::None;
             let lookup = (!written.is_empty()).then(|| (part.relation, write.key.clone()));
@@ -273,26 +291,15 @@ impl Planner {
                     ReadOutcome::Undecided(transaction) => return Ok(Step::Undecided(transaction)),
                 },
             };
-            match (write.precondition, &old) {
-                (Precondition::Absent, Some((_, row))) => {
-                    let existing =
-                        if target.is_table { write.key.clone() } else { table_key(row)? };
-                    return Ok(Step::Refused(WriteOutcome::Duplicate {
-                        at,
-                        constraint: part.constraint,
-                        existing,
-                        is_contested: false,
-                    }));
-                }
-                (Precondition::Version(wanted), old)
-                    if old.as_ref().map(|(version, _)| *version) != Some(wanted) =>
-                {
-                    return Ok(Step::Refused(WriteOutcome::Changed { at }));
-                }
-                _ => {}
+            if let Some(refused) = unmet_precondition(part, target, at, old.as_ref())? {
+                return Ok(Step::Refused(refused));
             }
+            let value = match may_replace && self.replaces(part, &write.key, old.as_ref())? {
+                true => write.row.as_deref().map(replacement::marked),
+                false => write.row.clone(),
+            };
             let old = old.map(|(_, row)| row);
-            size.count(must_read, &write.key, old.as_ref(), write.row.as_ref());
+            size.count(must_read, &write.key, old.as_ref(), value.as_ref());
             for maker in &target.indexes {
                 if let Some((old, new)) = old.as_ref().zip(write.row.as_ref())
                     && maker.reads_the_same(old, new)?
@@ -309,19 +316,35 @@ impl Planner {
             }
             target.check(part.partition.id, write, old.as_deref())?;
             if self.repeats {
-                written.insert((part.relation, write.key.clone()), write.row.clone());
+                written.insert((part.relation, write.key.clone()), value.clone());
             }
             let before = if target.is_fed { old } else { None };
-            let change = Change {
-                relation: part.relation,
-                key: write.key.clone(),
-                value: write.row.clone(),
-                before,
-            };
+            let change = Change { relation: part.relation, key: write.key.clone(), value, before };
             self.plan.push(part.partition.shard, change);
         }
         self.plan.sizes.push((part.partition.id, size));
         Ok(Step::Done(()))
+    }
+
+    /// Whether the transaction may have freed one of the keys that a part writes.
+    fn may_replace(&self, part: &PartitionWrites) -> bool {
+        part.relation != RelationId::NOTES
+            && (self.repeats || self.deleted_from.contains(&part.relation))
+    }
+
+    /// Whether a row that is written is a [`replacement`] of the committed one. `old` is what the
+    /// transaction sees at the key.
+    fn replaces(
+        &self,
+        part: &PartitionWrites,
+        key: &[u8],
+        old: Option<&(Timestamp, Bytes)>,
+    ) -> Result<bool> {
+        if let Some((version, row)) = old {
+            return Ok(*version == Timestamp::MAX && replacement::is_marked(row));
+        }
+        let view = self.engine.view(part.partition.shard);
+        Ok(view.get(part.relation, key, Timestamp::MAX, None)? != ReadOutcome::Missing)
     }
 
     /// Removes and adds the entries of a row in an inverted index.
@@ -462,6 +485,27 @@ impl Planner {
             self.plan.push(edit.shard, change);
         }
     }
+}
+
+/// The refusal of a write whose precondition does not hold for the row `old`.
+fn unmet_precondition(
+    part: &PartitionWrites,
+    target: &Target,
+    at: (u32, u32),
+    old: Option<&(Timestamp, Bytes)>,
+) -> Result<Option<WriteOutcome>> {
+    let write = &part.writes[at.1 as usize];
+    Ok(match (write.precondition, old) {
+        (Precondition::Absent, Some((_, row))) => {
+            let existing = if target.is_table { write.key.clone() } else { table_key(row)? };
+            let constraint = part.constraint;
+            Some(WriteOutcome::Duplicate { at, constraint, existing, is_contested: false })
+        }
+        (Precondition::Version(wanted), old) if old.map(|it| it.0) != Some(wanted) => {
+            Some(WriteOutcome::Changed { at })
+        }
+        _ => None,
+    })
 }
 
 /// Of several changes of a key, the last one, with what was there before the first.

@@ -126,6 +126,9 @@ async fn declare(
         rows,
     };
     session.cursors.open(parts, session.transaction.savepoints())?;
+    if !declare.locks_rows && !declare.keys.is_empty() {
+        session.cursors.keep_snapshot(&declare.name, session.held_snapshot());
+    }
     if !in_block {
         session.cursors.end_block(true);
     }

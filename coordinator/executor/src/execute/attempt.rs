@@ -18,6 +18,7 @@ use schema::isolation::concurrent_change;
 use txn::snapshots::Snapshot;
 use txn::transaction::row_watch::RowWatch;
 
+use crate::cursors::lost_rows;
 use crate::footprint::Footprint;
 use crate::locks::for_update;
 use crate::point::PointPlan;
@@ -116,6 +117,9 @@ impl AttemptScope {
         let attempt = &mut session.statement.attempt;
         attempt.snapshot = snapshot.as_ref().map(Arc::downgrade).unwrap_or_default();
         attempt.watch = Weak::new();
+        if !prepared.bound.accesses.cursors.is_empty() {
+            Box::pin(lost_rows::check(session, prepared)).await?;
+        }
         Ok(Self { snapshot, _watch: watch_targets(session, prepared).await?, _shared: None })
     }
 
@@ -161,7 +165,10 @@ pub(super) fn runs_code(prepared: &Prepared) -> bool {
 
 /// Whether a statement's snapshot must be taken before it starts.
 fn needs_snapshot(session: &SessionState, prepared: &Prepared) -> bool {
-    runs_code(prepared) || has_several_plans(session, prepared) || fires_stable_trigger(prepared)
+    runs_code(prepared)
+        || has_several_plans(session, prepared)
+        || fires_stable_trigger(prepared)
+        || lost_rows::needs_snapshot(prepared)
 }
 
 /// Whether a statement by key may fire a trigger whose function is not volatile.

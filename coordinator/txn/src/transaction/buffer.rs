@@ -104,10 +104,13 @@ impl WriteBuffer {
                 .iter_mut()
                 .find(|part| part.relation == relation && part.partition.id == partition.id)
             {
-                Some(part) => match part.writes.iter_mut().find(|later| later.key == row.write.key)
-                {
+                Some(part) => match part.writes.iter().position(|it| it.key == row.write.key) {
+                    // The owner must tell a new row at the key from an update of the old one.
+                    Some(at) if row.write.row.is_none() && part.writes[at].row.is_some() => {
+                        part.writes.insert(at, row.write.clone());
+                    }
                     // The first precondition counts: that is about what the owner has.
-                    Some(later) => later.precondition = row.write.precondition,
+                    Some(at) => part.writes[at].precondition = row.write.precondition,
                     None => part.writes.push(row.write.clone()),
                 },
                 None => parts.push(PartitionWrites {

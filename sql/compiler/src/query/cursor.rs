@@ -47,6 +47,7 @@ impl Compiler<'_> {
             // A query that locks rows is not read again.
             scroll: declare.scroll.or((!declare.query.locks.is_empty()).then_some(false)),
             hold: declare.hold,
+            locks_rows: !query.locks.is_empty(),
             keys,
             statement,
         })
@@ -112,6 +113,7 @@ impl Compiler<'_> {
         row: &RowIdentity,
     ) -> Result<Option<TypedExpr>> {
         let Kind::CurrentOf(cursor) = &condition.kind else { return Ok(None) };
+        self.accesses.borrow_mut().cursors.push((cursor.clone(), info.oid));
         let [key, _, table] = row;
         let (current, of) = (
             functions::cursor_row_key(cursor, info.oid),
