@@ -13,6 +13,7 @@ mod settings;
 pub mod statement_state;
 pub mod temporary_tables;
 mod transaction;
+pub mod window_states;
 
 use std::borrow::Cow;
 use std::sync::{Arc, Weak};

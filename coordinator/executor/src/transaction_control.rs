@@ -284,6 +284,7 @@ async fn end_block(session: &mut SessionState, commit: bool) -> Result<bool, Rep
     session.connected.exported_snapshots.lock().clear();
     session.take_over_settings();
     session.settings_scope.end(commit && result.is_ok(), &mut session.settings);
+    session.calls.window_states = Default::default();
     session.cursors.end_block(commit && result.is_ok());
     session.end_transaction_locks().await;
     if let Some(began) = began.filter(|_| !commit || result.is_err()) {

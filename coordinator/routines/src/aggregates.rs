@@ -11,6 +11,7 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
+use executor::session::window_states::{Position, WindowState};
 use functions::resolve::routines::concrete;
 use functions::routines::Invocation;
 use plpgsql::tree::{Fragment, Target, VariableId};
@@ -107,17 +108,26 @@ impl Aggregation {
         })
     }
 
-    /// The result for the collected input, which is NULL if there are no rows.
+    /// The result for the collected input, which is NULL if there are no rows. A second argument
+    /// names the partition of a window that begins with those rows.
     pub(super) async fn run(
         &self,
         session: &mut SessionState,
-        input: Option<Datum>,
+        arguments: Vec<Datum>,
     ) -> Result<Datum, Report> {
-        let initial = self.initial.as_ref().map(|text| {
-            let (names, format) = (session.object_names(&[self.state]), session.input_format());
-            object_names::with(names, || text_input::parse(text, self.state, &format))
-        });
-        let initial = initial.transpose().map_err(|error| error.report())?;
+        let mut arguments = arguments.into_iter();
+        let elements = match arguments.next() {
+            Some(Datum::Array(elements)) => elements.into_elements(),
+            _ => Vec::new(),
+        };
+        let partition = if let Some(Datum::Uuid(it)) = arguments.next() { Some(it) } else { None };
+        let count = elements.len();
+        let known = partition.and_then(|it| session.calls.window_states.nearest((it, count)));
+        let (done, initial) = match known {
+            Some((done, WindowState { result: Some(it), .. })) if done == count => return Ok(it),
+            Some((done, known)) => (done, known.state),
+            None => (0, self.initial_state(session)?),
+        };
         let mut run = Interpreter::new(session, Arc::clone(&self.instance), Vec::new(), false);
         // Without an initial value, a strict aggregate takes its first input as the state.
         let mut has_state = initial.is_some() || !self.is_strict;
@@ -125,13 +135,12 @@ impl Aggregation {
             run.store(STATE, initial)?;
         }
         let target = Target { variable: STATE, name: String::new(), path: Vec::new() };
-        let elements = match input {
-            Some(Datum::Array(elements)) => elements.into_elements(),
-            _ => Vec::new(),
-        };
         let first = STATE.0 + 1 + self.direct;
-        for element in elements {
+        for (at, element) in elements.into_iter().enumerate().skip(done) {
             run.step().await;
+            if let Some(partition) = partition.filter(|_| at > done) {
+                keep_state(&mut run, (partition, at), has_state, None)?;
+            }
             self.set_arguments(&mut run.slots[STATE.0 + 1..], element)?;
             let values = &run.slots[first..first + self.arguments.len() - self.direct];
             if self.is_strict && values.iter().any(|value| value.part(None).is_null()) {
@@ -145,12 +154,25 @@ impl Aggregation {
             }
             run.assign_expression(&target, &self.transition, &self.transition.text).await?;
         }
-        let Some(last) = &self.last else {
-            return run.convert(run.slots[STATE.0].whole()?, self.state, self.result);
-        };
         // The final function gets the types of the aggregated arguments, and not their values.
         run.slots[first..].iter_mut().for_each(|slot| *slot = Slot::empty(slot.shape()));
-        run.value(last, self.result).await
+        let result = match &self.last {
+            Some(last) => run.value(last, self.result).await?,
+            None => run.convert(run.slots[STATE.0].whole()?, self.state, self.result)?,
+        };
+        if let Some(partition) = partition {
+            let result = self.last.is_some().then(|| result.clone());
+            keep_state(&mut run, (partition, count), has_state, result)?;
+        }
+        Ok(result)
+    }
+
+    fn initial_state(&self, session: &mut SessionState) -> Result<Option<Datum>, Report> {
+        let initial = self.initial.as_ref().map(|text| {
+            let (names, format) = (session.object_names(&[self.state]), session.input_format());
+            object_names::with(names, || text_input::parse(text, self.state, &format))
+        });
+        initial.transpose().map_err(|error| error.report())
     }
 
     fn set_arguments(&self, slots: &mut [Slot], element: Datum) -> Result<(), Report> {
@@ -166,6 +188,18 @@ impl Aggregation {
         }
         Ok(())
     }
+}
+
+/// Keeps the present state for the other frames of its partition.
+fn keep_state(
+    run: &mut Interpreter<'_>,
+    position: Position,
+    has_state: bool,
+    result: Option<Datum>,
+) -> Result<(), Report> {
+    let state = has_state.then(|| run.slots[STATE.0].whole()).transpose()?;
+    run.session.calls.window_states.keep(position, WindowState { state, result });
+    Ok(())
 }
 
 /// The call of a support function with the state and some of the arguments. A user-defined one is

@@ -170,7 +170,7 @@ async fn run_entered(
         take_all(&mut arguments, &ready.argument_domains, settings)?;
     }
     let answer = match &ready.aggregation {
-        Some(aggregation) => Box::pin(aggregation.run(session, arguments.pop())).await?,
+        Some(aggregation) => Box::pin(aggregation.run(session, arguments)).await?,
         None => run_body(session, &ready, arguments, invocation.result, is_outermost).await?,
     };
     match &settings {

@@ -323,14 +323,25 @@ pub fn concrete(
     Polymorphs::of(&args, given)?.concrete(wanted.signature()).ok()
 }
 
-/// A call of an aggregate for an array of the values of the rows.
-pub fn call_aggregate(routine: &Routine, rows: TypedExpr, given: &[SqlType]) -> Result<TypedExpr> {
+/// A call of an aggregate for an array of the values of the rows. Calls that have the same
+/// `partition` of a window get beginnings of the same array.
+pub fn call_aggregate(
+    routine: &Routine,
+    rows: TypedExpr,
+    partition: Option<TypedExpr>,
+    given: &[SqlType],
+    collation: crate::collation::Derivation,
+) -> Result<TypedExpr> {
     let parameters: Vec<RoutineType> =
         routine.parameters.iter().map(|parameter| parameter.ty.clone()).collect();
     let result =
         concrete(&parameters, &routine.result, given).ok_or(FunctionError::UndecidedPolymorphic)?;
-    let call =
-        VectorisedFunction::new(routine.definition(), vec![rows.ty.without_typmod()], result)
-            .of(vec![crate::casts::canonical(rows).expr]);
-    Ok(TypedExpr::new(call, result))
+    let (types, args): (Vec<_>, Vec<_>) = std::iter::once(rows)
+        .chain(partition)
+        .map(|arg| (arg.ty.without_typmod(), crate::casts::canonical(arg).expr))
+        .unzip();
+    let call = VectorisedFunction::new(routine.definition(), types, result)
+        .collated(collation.collation())
+        .of(args);
+    Ok(TypedExpr::new(call, result).collated(collation))
 }

@@ -8,6 +8,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 
 use crate::routine_calls::function_call::FunctionSnapshot;
+use crate::session::window_states::WindowStates;
 use crate::write::unsent::Lent;
 
 /// How deep functions may call each other.
@@ -19,6 +20,8 @@ pub struct CallStack {
     /// The functions that the running aggregate is made of: its owner must be allowed to run them,
     /// not its caller.
     pub steps: Vec<Oid>,
+    /// What the calls of aggregates in windows leave for the next ones.
+    pub window_states: WindowStates,
     /// How many of the running functions are triggers'.
     pub trigger_depth: i32,
     /// The unsent writes of the statement that runs the functions.

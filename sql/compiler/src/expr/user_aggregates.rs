@@ -1,17 +1,19 @@
 //! User-defined aggregates: the values of their arguments are collected into an array, as rows
-//! if there are several, and the aggregate's function iterates over it.
+//! if there are several, and the aggregate's function iterates over it. In a window whose frames
+//! only grow, it goes on from the state of an earlier frame of the partition.
 
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use functions::collation::{Derivation, common_collation, is_collatable};
 use functions::resolve::routines::call_aggregate;
 use functions::typed_expr::TypedExpr;
-use tree::{Aggregate, Call, Expr as Tree, Function, Kind, SortItem};
+use tree::{Aggregate, Call, Expr as Tree, FrameBound, Function, Kind, Over, SortItem};
 
 use crate::context::Compiler;
-use crate::context::environment::Environment;
+use crate::context::environment::{Collected, Environment};
 use crate::error::{CompileError, Result};
 
 impl Compiler<'_> {
@@ -31,10 +33,49 @@ impl Compiler<'_> {
             function.order_by.iter().filter(|_| function.is_within_group).map(|key| &key.value);
         let trees: Vec<Tree> = function.call.arguments.iter().chain(ordered).cloned().collect();
         let types: Vec<SqlType> = trees.iter().map(|tree| tree.ty.without_typmod()).collect();
-        let rows = self.any_aggregate(&collected(function, trees, &types)?, env)?;
+        let rows = self.any_aggregate(&collected(function, trees.clone(), &types)?, env)?;
+        let collation = match types.as_slice() {
+            [ty] if !ty.is_array => rows.collation,
+            _ => self.collation_of_fields(&trees, env)?,
+        };
+        let partition = partition_name(function, env);
+        let partition = partition.map(|call| self.any_aggregate(&call, env)).transpose()?;
         self.calls_routines.set(true);
-        Ok(call_aggregate(routine, rows, &types)?)
+        Ok(call_aggregate(routine, rows, partition, &types, collation)?)
     }
+
+    /// The collation of arguments that are collected as rows, which have none. Those with a
+    /// subquery are left out, because a subquery must not be compiled twice.
+    fn collation_of_fields(&self, trees: &[Tree], env: &Environment<'_>) -> Result<Derivation> {
+        let unused = Collected::default();
+        let env = Environment { collected: Some(&unused), ..env.inside(env.clause, true, false) };
+        let fields = trees.iter().filter(|tree| is_collatable(tree.ty) && !tree.has_query());
+        let fields = fields.map(|tree| self.expression(tree, &env)).collect::<Result<Vec<_>>>()?;
+        Ok(common_collation(&fields)?)
+    }
+}
+
+/// If all frames of a call begin with their partition: the window function whose value names that
+/// partition. The name is random, so other calls and other runs of the query do not share it.
+fn partition_name(function: &Aggregate, env: &Environment<'_>) -> Option<Aggregate> {
+    let window = match function.over.as_ref()? {
+        Over::Window(window) => &**window,
+        Over::Named(at) => &env.named_windows[*at].1,
+    };
+    let grows = window.frame.as_ref().is_none_or(|frame| {
+        frame.start == FrameBound::Preceding(None) && frame.exclusion.is_none()
+    });
+    let call = |name: &str, values| Call::new(Function::BuiltIn(name.to_owned()), values);
+    let random = Tree::new(Kind::Call(Box::new(call("gen_random_uuid", Vec::new()))), Scalar::Uuid);
+    let call = call("first_value", vec![random]);
+    // Each call compiles its own subqueries, so it would partition the rows by its own results.
+    let mut keys = window.partition_by.iter().chain(window.order_by.iter().map(|key| &key.value));
+    (grows && !keys.any(Tree::has_query)).then(|| Aggregate {
+        call,
+        is_star: false,
+        filter: None,
+        ..function.clone()
+    })
 }
 
 /// The call that collects the values of the arguments with all clauses of the aggregate's own call.
