@@ -52,6 +52,8 @@ use crate::store::{Backend, Counter, PROPOSALS_KEPT, Store, Stored};
 
 /// A coordinator that is not heard of for this long is forgotten.
 const COORDINATOR_SILENCE: Duration = Duration::from_secs(10);
+/// The other coordinators have so long to drop the temporary objects of a silent one.
+const TEMPORARY_SILENCE: Duration = Duration::from_secs(3_600);
 /// Ids and session numbers are made durable in runs of this many.
 const IDS_RUN: u64 = 1_000;
 
@@ -400,10 +402,16 @@ impl CatalogService {
         let abandoned = |state: &CatalogState| {
             let now = self.clock.monotonic();
             let mut heard = self.coordinators.lock();
+            // Only a coordinator can drop the dependents of objects, so the catalog waits for one.
+            if state.coordinators().next().is_none() {
+                heard.values_mut().for_each(|at| *at = now);
+            }
             // One that was never heard of has as much time from now on.
             state.abandoned(|owner| {
-                now.saturating_sub(*heard.entry(owner.node.clone()).or_insert(now))
-                    < SNAPSHOT_SILENCE
+                let silence = now.saturating_sub(*heard.entry(owner.node.clone()).or_insert(now));
+                silence < SNAPSHOT_SILENCE
+                    || silence < TEMPORARY_SILENCE
+                        && state.used_temporary_schemas().any(|(_, user)| user == owner)
             })
         };
         if abandoned(&self.state.load()).is_empty() {

@@ -12,7 +12,8 @@
 //! - `statement_cache`: parsed and bound statements by text, shared by all sessions.
 //! - `own_session`: internal sessions. In them `salting` salts keys, `plan_steps` changes keys,
 //!   `subscriber` applies a publisher's changes, [`maintainer`] maintains incremental views,
-//!   `expiry` deletes expired rows, and `upgrade` converts what earlier releases have stored.
+//!   `expiry` deletes expired rows, `abandoned` drops the temporary objects of lost sessions, and
+//!   `upgrade` converts what earlier releases have stored.
 //! - `utility`: SET, SHOW, PREPARE, DISCARD, LISTEN and the other statements that are neither
 //!   queries nor DML.
 //!
@@ -28,6 +29,7 @@
 //!   `wire::guard`. State that is changed around binding or evaluation must therefore be restored
 //!   by `Drop`, or before the next statement.
 
+mod abandoned;
 pub mod dispatcher;
 mod expiry;
 pub mod maintainer;

@@ -61,7 +61,7 @@ impl Session {
     }
 
     /// Drops the temporary objects of a session that ends, before it releases its advisory locks.
-    /// What is left is dropped by [`txn::schema_changes::drop_abandoned`].
+    /// What is left is dropped by [`crate::abandoned`].
     pub(crate) async fn drop_temporary_objects(&mut self) {
         if self.temporary_schema.is_none() {
             return;

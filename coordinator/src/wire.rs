@@ -197,6 +197,7 @@ fn start_own_sessions(dispatcher: &Arc<Dispatcher>, stop: &CancellationToken) {
     spawn("upgrade", crate::upgrade::run(dispatcher(), stop()));
     spawn("views", crate::maintainer::maintain_views(dispatcher(), stop()));
     spawn("expiry", crate::expiry::run(dispatcher(), stop()));
+    spawn("abandoned", crate::abandoned::run(dispatcher(), stop()));
     spawn("slots", changes::slots::sweep(Arc::clone(&dispatcher().coordinator), stop()));
 }
 

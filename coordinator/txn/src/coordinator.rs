@@ -495,7 +495,7 @@ impl Coordinator {
     }
 
     /// Whether a session of this coordinator has that number, or one of its tasks.
-    pub(crate) fn is_connected(&self, pid: i32) -> bool {
+    pub fn is_connected(&self, pid: i32) -> bool {
         self.sessions.lock().contains_key(&pid) || self.schema_leases.lock().contains(&pid)
     }
 

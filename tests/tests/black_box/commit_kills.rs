@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use common::clock::{Clock, SystemClock};
 use tests::client::{Address, Client, ClientError};
-use tests::partita::Cluster;
+use tests::partita::{Cluster, Partita};
 use tests::process::PROCESS_LIMIT;
 use tests::wait;
 
@@ -320,4 +320,50 @@ fn a_failure_after_the_commit_is_not_reported_as_an_abort() {
     assert_eq!(report.code, "40003");
     assert_eq!(client.value("select min(v) from t").unwrap().as_deref(), Some("1"));
     assert_eq!(client.value("select to_regclass('scratch')").unwrap(), None);
+}
+
+/// A session with temporary objects, on which lasting ones depend.
+fn with_temporary_objects(address: &Address) -> Client {
+    let mut lost = connect(address);
+    run(
+        &mut lost,
+        "create temp sequence numbers; create temp table scratch (id int);
+         create function pg_temp.skip() returns trigger language plpgsql
+             as 'begin return null; end';
+         create table kept (id int, n bigint default nextval('numbers'));
+         create trigger skip before insert on kept for each row execute function pg_temp.skip();
+         create function of_row(scratch) returns int language sql as 'select 1'",
+    );
+    lost
+}
+
+/// Checks that those objects end with their dependents, and that another session keeps its own.
+fn check_dependents_are_dropped(address: &Address) {
+    let mut client = connect(address);
+    run(&mut client, "create temp table mine (id int)");
+    let left = "select count(*) from pg_class where relname = 'scratch'";
+    let is_dropped = || client.value(left).unwrap().filter(|count| count == "0");
+    wait::until(Duration::from_secs(120), is_dropped).unwrap();
+    run(&mut client, "insert into kept values (1); table mine");
+    let rows = client.value("select count(*) from kept where n is null").unwrap();
+    let functions = client.value("select count(*) from pg_proc where proname = 'of_row'").unwrap();
+    assert_eq!((rows.as_deref(), functions.as_deref()), (Some("1"), Some("0")));
+}
+
+#[test]
+fn a_restarted_server_drops_the_dependents_of_temporary_objects() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut server = Partita::start(directory.path(), 1).unwrap();
+    let _lost = with_temporary_objects(server.address());
+    server.process.kill();
+    let server = Partita::start(directory.path(), 1).unwrap();
+    check_dependents_are_dropped(server.address());
+}
+
+#[test]
+fn another_coordinator_drops_the_dependents_of_temporary_objects() {
+    let (_directory, mut cluster) = start();
+    let _lost = with_temporary_objects(cluster.address_of(1));
+    cluster.coordinators[1].process.kill();
+    check_dependents_are_dropped(cluster.address());
 }

@@ -1,12 +1,13 @@
 //! Temporary objects: those in a schema that belongs to one session.
 //!
 //! They are ordinary objects of the catalog, so that workers know nothing of them. They go when the
-//! session ends; when its coordinator is not there to see that, its next life does it, or the
-//! catalog when the coordinator was not heard of for some time.
+//! session ends; when its coordinator is not there to see that, its next life does it, or another
+//! coordinator after some time. The catalog, which does not know their dependents, drops what those
+//! have left.
 
 use common::ids::Oid;
 
-use crate::objects::{SchemaOwner, Table};
+use crate::objects::{Schema, SchemaOwner, Table};
 use crate::state::CatalogState;
 use crate::state::changes::Change;
 use crate::state::terms::Term;
@@ -32,6 +33,19 @@ impl CatalogState {
         routines.chain(views).chain(tables).chain(sequences).chain(types).collect()
     }
 
+    /// The temporary schemas that have objects of a session. A mirror is no such object.
+    pub fn used_temporary_schemas(&self) -> impl Iterator<Item = (&Schema, &SchemaOwner)> {
+        let all = self.contents().schemas.find(Term::TEMPORARY);
+        all.filter(|schema| {
+            self.tables_in(schema.oid).any(|table| !table.is_mirror())
+                || self.routines_in(schema.oid).next().is_some()
+                || self.views_in(schema.oid).next().is_some()
+                || self.sequences_in(schema.oid).next().is_some()
+                || self.types_in(schema.oid).next().is_some()
+        })
+        .filter_map(|schema| Some((&**schema, schema.owner.as_ref()?)))
+    }
+
     /// Drops the temporary schemas whose owners are not `alive`, and what they have.
     pub fn abandoned(&self, mut is_alive: impl FnMut(&SchemaOwner) -> bool) -> Vec<Change> {
         let gone = self
@@ -51,7 +65,6 @@ mod tests {
     use common::ids::Timestamp;
 
     use super::*;
-    use crate::objects::Schema;
 
     #[test]
     fn schemas_of_sessions_that_are_gone_go_too() {

@@ -20,7 +20,7 @@ const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Ends, until `stop`, what coordinators have abandoned: changes of transactions of this
 /// coordinator's previous run, and prepared ones whose outcome nobody has reported. Temporary
-/// objects of sessions that have ended go too.
+/// schemas of sessions that have ended go too.
 pub async fn tend_schema_changes(
     coordinator: Arc<Coordinator>,
     stop: tokio_util::sync::CancellationToken,
@@ -95,13 +95,17 @@ async fn outcome(
 /// How often a cleanup is proposed again when the catalog changes under it.
 const CLEANUP_ATTEMPTS_MAX: usize = 50;
 
-/// Drops the temporary objects of this coordinator's sessions that have ended.
+/// Drops the temporary schemas of this coordinator's sessions and tasks that have ended. One that
+/// has objects of a session stays until those have been dropped with their dependents.
 pub async fn drop_abandoned(coordinator: &Coordinator) {
     for _ in 0..CLEANUP_ATTEMPTS_MAX {
         let state = coordinator.state();
         let name = &coordinator.options.name;
-        let changes =
-            state.abandoned(|owner| owner.node != *name || coordinator.is_connected(owner.session));
+        let changes = state.abandoned(|owner| {
+            owner.node != *name
+                || coordinator.is_connected(owner.session)
+                || state.used_temporary_schemas().any(|(_, user)| user == owner)
+        });
         if changes.is_empty() {
             return;
         }
