@@ -1,12 +1,11 @@
 //! Functions and operators with the types of what they take: the texts of `regprocedure`, `regoper`
 //! and `regoperator`.
 
-use std::sync::Arc;
-
 use catalog::objects::routines::RoutineType;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::types::Scalar;
 use schema::built_in::functions::{self, Operator};
 use schema::built_in::objects;
 use schema::built_in::pg_type::type_oid;
@@ -63,20 +62,10 @@ pub(super) fn function(system: &SystemContext, text: &str) -> Result<Option<Oid>
 
 /// A function as `regprocedure` prints it.
 pub(super) fn function_text(system: &SystemContext, oid: Oid) -> Option<String> {
-    let shown = |name: String, types: Vec<String>| format!("{name}({})", types.join(","));
-    match system.catalog.routine(oid) {
-        Some(routine) => {
-            let name = system.routine_name(routine)?;
-            Some(shown(name, routine.input_names()))
-        }
-        None => {
-            let (name, types) = functions::signature(oid)?;
-            Some(shown(
-                quote_ident(name),
-                types.iter().map(|ty| functions::type_name(Oid(*ty))).collect(),
-            ))
-        }
-    }
+    let Some(routine) = system.catalog.routine(oid) else {
+        return functions::object_text(Scalar::Regprocedure, oid);
+    };
+    Some(format!("{}({})", system.routine_name(routine)?, routine.input_names().join(",")))
 }
 
 /// The symbol of an operator's name, if its schema is the server's.
@@ -88,16 +77,21 @@ fn symbol(text: &str) -> Option<&str> {
     }
 }
 
-/// The only operator of a name; 42725 when there are several.
-pub(super) fn operator(system: &SystemContext, text: &str) -> Result<Option<Oid>, Report> {
+/// The user-defined operators that a name may mean, in the order of the search path.
+fn made_operators(system: &SystemContext, text: &str) -> Result<Vec<Oid>, Report> {
     let (schema, name) = match text.trim().rsplit_once('.') {
         Some((schema, name)) => (names::split(schema)?.pop(), name),
         None => (None, text.trim()),
     };
     let settings = &system.settings;
     let made = settings.routines.operators(&settings.search_path, schema.as_deref(), name);
+    Ok(made.iter().map(|it| it.signature.oid).collect())
+}
+
+/// The only operator of a name; 42725 when there are several.
+pub(super) fn operator(system: &SystemContext, text: &str) -> Result<Option<Oid>, Report> {
     let own = functions::operators().filter(|operator| Some(operator.symbol) == symbol(text));
-    let mut found = own.map(|it| it.oid).chain(made.iter().map(|it| it.signature.oid));
+    let mut found = own.map(|it| it.oid).chain(made_operators(system, text)?);
     match (found.next(), found.next()) {
         (Some(_), Some(_)) => Err(Report::new(
             SqlState::AMBIGUOUS_FUNCTION,
@@ -123,18 +117,17 @@ pub(super) fn operator_of_types(system: &SystemContext, text: &str) -> Result<Op
             return Err(report.with_hint("Provide two argument types for operator."));
         }
     };
-    let Some(symbol) = symbol(name) else { return Ok(None) };
     let is_it = |operator: &Operator| {
-        operator.symbol == symbol && (operator.left, operator.right) == operands
+        Some(operator.symbol) == symbol(name) && (operator.left, operator.right) == operands
     };
-    let is_made = |made: &&Arc<catalog::objects::operators::Operator>| {
-        let left = made.left.as_ref().map_or(0, |ty| type_oid(ty).0);
-        made.name == symbol
-            && (left, type_oid(&made.right).0) == operands
-            && system.is_in_search_path(made.schema)
+    let has_operands = |oid: &Oid| {
+        system.catalog.operator(*oid).is_some_and(|made| {
+            let left = made.left.as_ref().map_or(0, |ty| type_oid(ty).0);
+            (left, type_oid(&made.right).0) == operands
+        })
     };
-    let own = functions::operators().find(is_it).map(|operator| operator.oid);
-    Ok(own.or_else(|| system.catalog.operators().find(is_made).map(|made| made.oid)))
+    let made = made_operators(system, name)?.into_iter().find(has_operands);
+    Ok(functions::operators().find(is_it).map(|operator| operator.oid).or(made))
 }
 
 /// An operator as `regoper` prints it, or with its types as `regoperator` does.
@@ -143,24 +136,8 @@ pub(super) fn operator_text(system: &SystemContext, oid: Oid, with_types: bool) 
         return made_operator_text(system, made, with_types);
     }
     let operator = functions::operators().find(|operator| operator.oid == oid)?;
-    if with_types {
-        let name = |ty: u32| {
-            if ty == 0 { NO_OPERAND.to_uppercase() } else { functions::type_name(Oid(ty)) }
-        };
-        return Some(format!(
-            "{}({},{})",
-            operator.symbol,
-            name(operator.left),
-            name(operator.right)
-        ));
-    }
-    let is_only =
-        functions::operators().filter(|other| other.symbol == operator.symbol).count() == 1;
-    Some(if is_only {
-        operator.symbol.to_owned()
-    } else {
-        format!("pg_catalog.{}", operator.symbol)
-    })
+    let kind = if with_types { Scalar::Regoperator } else { Scalar::Regoper };
+    functions::object_text(kind, oid).or_else(|| Some(format!("pg_catalog.{}", operator.symbol)))
 }
 
 fn made_operator_text(

@@ -15,6 +15,7 @@ use catalog::state::CatalogState;
 use common::definitions::Stored;
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, IdMap, Oid};
+use common::types::Scalar;
 use common::user_types::{Lookup, LookupLog, UserTypes};
 use common::version::PostgresVersion;
 use compiler::accesses::AccessKind;
@@ -28,6 +29,7 @@ use query::access::table::PartitaTable;
 use query::access::table_tree::TableTree;
 use query::sampled_table::SampledTable;
 
+use crate::built_in::functions::object_text;
 use crate::built_in::{lookup, row_types};
 use crate::partition_routing::PartitionRouter;
 use crate::privileges::{self, barred_schemas};
@@ -481,6 +483,10 @@ impl CatalogView for SchemaView {
         let info = Arc::new(self.system_catalog.relation(schema, name, version)?);
         self.system.lock().insert(key, Arc::clone(&info));
         Some(info)
+    }
+
+    fn built_in_text(&self, kind: Scalar, object: Oid) -> Option<String> {
+        object_text(kind, object)
     }
 
     fn schema_name(&self, schema: Oid) -> Option<String> {

@@ -286,6 +286,11 @@ pub trait CatalogView: Send + Sync {
         None
     }
 
+    /// A built-in function or operator as a value of `regproc` or one of its relatives.
+    fn built_in_text(&self, _kind: Scalar, _object: Oid) -> Option<String> {
+        None
+    }
+
     /// The rules that apply to a change of a relation, in order.
     fn rules(&self, _relation: Oid, _change: AccessKind, _is_replica: bool) -> Vec<RuleInfo> {
         Vec::new()

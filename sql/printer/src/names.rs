@@ -72,7 +72,11 @@ impl Printer<'_> {
             }
             _ => self.search_object(value, ty),
         };
-        named.unwrap_or_else(|| to_text(value, ty, &self.settings.format))
+        let built_in = || match value {
+            Datum::Oid(oid) => self.catalog.built_in_text(ty.scalar, Oid(*oid)),
+            _ => None,
+        };
+        named.or_else(built_in).unwrap_or_else(|| to_text(value, ty, &self.settings.format))
     }
 
     /// A user-defined routine with the types of its arguments.

@@ -64,7 +64,7 @@ pub(crate) struct NewTable {
 
 /// What makes one table out of a draft.
 pub(crate) struct TableBuilder<'a> {
-    pub(crate) state: &'a CatalogState,
+    pub(crate) state: &'a Arc<CatalogState>,
     pub(crate) settings: &'a SessionSettings,
     pub(crate) schema: Oid,
     pub(crate) name: &'a str,
@@ -362,6 +362,10 @@ impl<'a> TableBuilder<'a> {
         let not_valid = draft.not_valid || not_enforced;
         let columns: Vec<_> = table.visible_columns().map(|c| c.named()).collect();
         let tree = stored_expression::unqualified(&expression, &table.name);
+        let context = DdlContext { state: Arc::clone(self.state), settings: self.settings.clone() };
+        let own = (self.schema, self.name);
+        let tree = stored_expression::with_own_oid(&tree, own, table.oid, &context);
+        let tree = stored_expression::with_oids(&tree, &context)?;
         let ty = compiler::bind_check(&tree, &columns, self.settings)?.ty;
         let expression = to_store(&tree, &compiler::one_row_of(&columns), Some(ty), self.settings)?;
         // A check of one column has the column in its name.

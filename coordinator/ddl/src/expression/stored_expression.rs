@@ -13,7 +13,7 @@ use common::types::{Scalar, SqlType};
 use functions::context::{ParameterTypes, SessionSettings};
 use functions::resolve::function_exists;
 use printer::Printer;
-use schema::built_in::functions::{by_name, is_built_in_operator, operators};
+use schema::built_in::functions::{by_name, by_signature, only_operator, operators};
 use schema::built_in::lookup;
 use schema::built_in::pg_type::type_oid;
 use schema::names::split;
@@ -23,11 +23,12 @@ use syntax::ast::{Argument, Expr, Kind, Literal, ObjectName, OperatorName, TypeN
 use syntax::parse::{parse_routine_name, parse_type};
 use syntax::statement::operator_and_cast::OperatorSignature;
 use syntax::statement::routine::RoutineWord;
+use tree::Changer;
 use types::value::text_input;
 use types::value::text_output::to_text;
 
 use crate::lookup::context::DdlContext;
-use crate::lookup::signatures::{find_operator, find_routine};
+use crate::lookup::signatures::{find_operator, find_routine, routine_type};
 
 /// From this protocol on, nodes read the user-defined object in a stored constant.
 const OBJECT_CONSTANTS_PROTOCOL: u32 = 17;
@@ -37,6 +38,56 @@ pub(crate) fn with_oids<T: Clone + Node>(tree: &T, context: &DdlContext) -> Resu
     let mut tree = tree.clone();
     visit::try_change(&mut tree, |part| with_oid(part, context))?;
     Ok(tree)
+}
+
+/// Puts oids in place of the strings that binding has given the type `regclass` or a relative, as
+/// in `pg_relation_size('t')`.
+pub(crate) struct ImplicitNames<'a>(pub(crate) &'a DdlContext);
+
+impl Changer for ImplicitNames<'_> {
+    fn expr(&mut self, expr: &mut tree::Expr) {
+        expr.change_parts(self);
+        if let tree::Kind::Cast(value, _) = &expr.kind
+            && expr.ty.alias.is_none()
+            && let Some(name) = value.as_text().filter(|_| value.is_unknown())
+            && let Some(oid) = element_named(name, &expr.ty.plain_name(), self.0)
+        {
+            expr.kind = tree::Kind::Constant(Datum::Oid(oid.0));
+        }
+    }
+}
+
+/// An expression with `oid` in the `regclass` constants that name a table which is being created.
+pub(crate) fn with_own_oid(
+    expr: &Expr,
+    (schema, table): (Oid, &str),
+    oid: Oid,
+    context: &DdlContext,
+) -> Expr {
+    let own = |text: &str| {
+        let found = context.named(&relation_name(text).ok()?, |state, within, name| {
+            let is_own =
+                name == table && state.schema_named(within).is_some_and(|it| it.oid == schema);
+            if is_own { Some(oid) } else { state.relation_named(within, name) }
+        });
+        (found.ok()? == Some(oid)).then(|| oid.to_string())
+    };
+    let mut expr = expr.clone();
+    visit::change(&mut expr, |part| {
+        if let Kind::Cast(value, ty) = &mut part.kind
+            && ty.built_in_name() == Some("regclass")
+            && let Kind::Literal(Literal::String(text)) = &mut value.kind
+        {
+            let replaced = match ty.is_array {
+                true => array_with(text, context, |it| own(it).or_else(|| Some(it.to_owned()))),
+                false => own(text),
+            };
+            if let Some(replaced) = replaced {
+                *text = replaced;
+            }
+        }
+    });
+    expr
 }
 
 /// An expression over a table's rows with `table.column` as `column`, so that the table may be
@@ -88,7 +139,8 @@ fn named_by(text: &str, ty: &str, context: &DdlContext) -> Option<Oid> {
             let name = parse_routine_name(text).ok()?;
             let found = find_routine(context, RoutineWord::Routine, &name).ok()?;
             let is_hidden = name.name.single().is_some()
-                && function_exists(&found.name, settings.types.extensions());
+                && function_exists(&found.name, settings.types.extensions())
+                && (ty == "regproc" || built_in_routine(text, context).is_some());
             let fits = match name.arguments {
                 Some(_) => ty == "regprocedure",
                 None => ty == "regproc",
@@ -119,6 +171,14 @@ fn element_named(text: &str, ty: &str, context: &DdlContext) -> Option<Oid> {
             Some(named.ok()?.oid())
         }
         "regproc" => by_name(text).ok()?,
+        "regprocedure" => built_in_routine(text, context),
+        "regoper" => {
+            let name = operator_name(text).filter(may_be_built_in)?;
+            let (path, schema) = (&settings.search_path, name.schema.as_deref());
+            let namesakes = settings.routines.operators(path, schema, &name.symbol);
+            only_operator(&name.symbol).filter(|_| namesakes.is_empty())
+        }
+        "regoperator" => built_in_operator(&operator_signature(text)?, context),
         "regnamespace" => {
             let [name] = <[String; 1]>::try_from(split(text).ok()?).ok()?;
             lookup::schema_named(&context.state, &name).filter(|_| lookup::schema_exists(&name))
@@ -134,11 +194,20 @@ fn element_named(text: &str, ty: &str, context: &DdlContext) -> Option<Oid> {
 /// The text of an array of `regclass` or a relative, with oids in place of names; `None` if one of
 /// the names has to be looked up when the definition runs.
 fn array_with_oids(text: &str, ty: &str, context: &DdlContext) -> Option<String> {
+    array_with(text, context, |name| element_named(name, ty, context).map(|oid| oid.to_string()))
+}
+
+/// The text of an array with what `replace` gives for each name.
+fn array_with(
+    text: &str,
+    context: &DdlContext,
+    replace: impl Fn(&str) -> Option<String>,
+) -> Option<String> {
     let (texts, format) = (SqlType::array_of(Scalar::Text.into()), &context.settings.format);
     let Datum::Array(names) = text_input::parse(text, texts, format).ok()? else { return None };
     let oids = names.try_map(|element| match element {
         Datum::Text(name) if name != "-" && name.parse::<u32>().is_err() => {
-            element_named(name, ty, context).map(|oid| Datum::Text(oid.to_string())).ok_or(())
+            replace(name).map(Datum::Text).ok_or(())
         }
         other => Ok(other.clone()),
     });
@@ -177,12 +246,9 @@ fn relation_named(text: &str, context: &DdlContext) -> Result<Option<Oid>, Repor
 /// The user-defined operator of a text such as `own.+`, if no other one has that name.
 fn only_operator_named(text: &str, context: &DdlContext) -> Option<Oid> {
     let SessionSettings { routines, search_path, .. } = &context.settings;
-    let (schema, symbol) = match text.trim().rsplit_once('.') {
-        Some((schema, symbol)) => (split(schema).ok()?.pop(), symbol),
-        None => (None, text.trim()),
-    };
+    let OperatorName { schema, symbol, .. } = operator_name(text)?;
     let is_hidden = schema.is_none() && operators().any(|it| it.symbol == symbol);
-    match routines.operators(search_path, schema.as_deref(), symbol).as_slice() {
+    match routines.operators(search_path, schema.as_deref(), &symbol).as_slice() {
         [only] if !is_hidden => Some(only.signature.oid),
         _ => None,
     }
@@ -190,26 +256,54 @@ fn only_operator_named(text: &str, context: &DdlContext) -> Option<Oid> {
 
 /// The user-defined operator of a text such as `own.+(integer,NONE)`.
 fn operator_named(text: &str, context: &DdlContext) -> Option<Oid> {
+    let wanted = operator_signature(text)?;
+    let found = find_operator(context, &wanted).ok()?;
+    built_in_operator(&wanted, context).is_none().then_some(found.oid)
+}
+
+fn operator_name(text: &str) -> Option<OperatorName> {
+    let (schema, symbol) = match text.rsplit_once('.') {
+        Some((schema, symbol)) => (split(schema.trim()).ok()?.pop(), symbol),
+        None => (None, text),
+    };
+    Some(OperatorName { schema, ..OperatorName::bare(symbol.trim()) })
+}
+
+fn operator_signature(text: &str) -> Option<OperatorSignature> {
     let (name, operands) = text.trim().strip_suffix(')')?.split_once('(')?;
     let (left, right) = operands.split_once(',')?;
     let left = match left.trim().eq_ignore_ascii_case("none") {
         true => None,
         false => Some(parse_type(left).ok()?),
     };
-    let (schema, symbol) = match name.rsplit_once('.') {
-        Some((schema, symbol)) => (split(schema).ok()?.pop(), symbol),
-        None => (None, name),
-    };
-    let name = OperatorName { schema, ..OperatorName::bare(symbol.trim()) };
-    let wanted = OperatorSignature { name, operands: vec![left, parse_type(right).ok()] };
-    let found = find_operator(context, &wanted).ok()?;
-    let is_hidden = wanted.name.schema.is_none()
-        && is_built_in_operator(
-            &found.name,
-            found.left.as_ref().map(type_oid),
-            type_oid(&found.right),
-        );
-    (!is_hidden).then_some(found.oid)
+    let operands = vec![left, parse_type(right).ok()];
+    Some(OperatorSignature { name: operator_name(name)?, operands })
+}
+
+fn may_be_built_in(name: &OperatorName) -> bool {
+    name.schema.as_deref().is_none_or(|schema| schema == "pg_catalog")
+}
+
+/// The built-in operator of a signature.
+fn built_in_operator(wanted: &OperatorSignature, context: &DdlContext) -> Option<Oid> {
+    let operand = |ty: &Option<TypeName>| ty.as_ref().map_or(Some(0), |it| type_named(it, context));
+    let operands = wanted.operands.iter().map(operand).collect::<Option<Vec<u32>>>()?;
+    let found =
+        operators().find(|it| it.symbol == wanted.name.symbol && operands == [it.left, it.right]);
+    found.filter(|_| may_be_built_in(&wanted.name)).map(|it| it.oid)
+}
+
+/// The built-in function of a text such as `abs(integer)`.
+fn built_in_routine(text: &str, context: &DdlContext) -> Option<Oid> {
+    let wanted = parse_routine_name(text).ok()?;
+    let types = wanted.arguments.as_ref()?.iter().map(|it| type_named(&it.ty, context));
+    by_signature(&wanted.name.parts(), &types.collect::<Option<Vec<u32>>>()?)
+}
+
+/// The oid of a type in the signature of a built-in object, which may have any pseudo-type.
+fn type_named(ty: &TypeName, context: &DdlContext) -> Option<u32> {
+    let usual = routine_type(context, ty).ok().map(|it| type_oid(&it));
+    usual.or_else(|| lookup::own_type_named(ty.built_in_name()?)).map(|oid| oid.0)
 }
 
 /// Replaces the name with the oid in `nextval('name')` and its relatives, and in

@@ -15,7 +15,7 @@ use crate::change::ids::Ids;
 use crate::change::proposal::redefine;
 use crate::definition::draft::CheckDraft;
 use crate::definition::table_builder::TableBuilder;
-use crate::expression::stored_expression::{is_same, unqualified};
+use crate::expression::stored_expression::{is_same, unqualified, with_oids};
 use crate::lookup::context::DdlContext;
 use crate::table::alter_column::with_other_parents;
 use crate::table::alter_constraints::{inherited_constraint, refuse_taken_constraint};
@@ -70,6 +70,7 @@ async fn merge(
     let may_merge = is_inherited || own.inheritance.is_inherited_only && !is_partition;
     let (known, written) =
         (Expr::stored(&own.expression), unqualified(&new.expression, &table.name));
+    let written = with_oids(&written, &DdlContext::of(session))?;
     if !may_merge || !is_same(&known, &written, &table.columns, &session.expression_settings()) {
         return refuse_taken_constraint(table, name);
     }

@@ -243,7 +243,7 @@ impl Ancestry {
             return Ok((draft, Self { parents, bound: None, notices: Vec::new() }));
         }
         let mut notices = Vec::new();
-        let merged = inherits::merge(draft, name, &parents, &mut notices, &context.settings);
+        let merged = inherits::merge(draft, name, &parents, &mut notices, context);
         if merged.is_err() {
             session.notices.append(&mut notices);
         }

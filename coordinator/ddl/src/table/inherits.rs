@@ -20,7 +20,7 @@ use syntax::ast::{Expr, ObjectName};
 use crate::change::proposal::redefine;
 use crate::change::table_locks::locked;
 use crate::definition::draft::{CheckDraft, TableDraft};
-use crate::expression::stored_expression::is_same;
+use crate::expression::stored_expression::{is_same, with_oids};
 use crate::lookup::columns::attnum;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
@@ -92,8 +92,9 @@ pub(super) fn merge(
     name: &str,
     parents: &[Arc<Table>],
     notices: &mut Vec<Report>,
-    settings: &SessionSettings,
+    context: &DdlContext,
 ) -> Result<TableDraft, Report> {
+    let settings = &context.settings;
     let (mut columns, mut conflicting) = inherited_columns(parents, notices, settings)?;
     for (position, mut column) in own.columns.into_iter().enumerate() {
         let Some(at) = columns.iter().position(|inherited| inherited.name == column.name) else {
@@ -126,7 +127,8 @@ pub(super) fn merge(
             .with_hint("To resolve the conflict, specify a default explicitly."));
     }
     let checks = merged_checks(own.checks, name, parents, notices, |one, other| {
-        is_same(one, other, &columns, settings)
+        with_oids::<Expr>(other, context)
+            .is_ok_and(|other| is_same(one, &other, &columns, settings))
     })?;
     Ok(TableDraft { columns, checks, ..own })
 }

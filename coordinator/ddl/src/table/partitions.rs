@@ -138,13 +138,8 @@ pub(super) fn complete(
     parent: &Arc<Table>,
     context: &DdlContext,
 ) -> Result<TableDraft, Report> {
-    let mut draft = inherits::merge(
-        own,
-        name,
-        std::slice::from_ref(parent),
-        &mut Vec::new(),
-        &context.settings,
-    )?;
+    let mut draft =
+        inherits::merge(own, name, std::slice::from_ref(parent), &mut Vec::new(), context)?;
     like::take_indexes(&mut draft, parent, context);
     Ok(draft)
 }

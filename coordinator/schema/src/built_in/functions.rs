@@ -260,6 +260,35 @@ pub fn operators() -> impl Iterator<Item = Operator> {
     OPERATORS.iter().map(operator)
 }
 
+/// A function as `regprocedure` prints it, or an operator as `regoperator` does. For `regproc` and
+/// `regoper` it is the name, if nothing else has it.
+pub fn object_text(kind: Scalar, oid: Oid) -> Option<String> {
+    let operator = || operators().find(|it| it.oid == oid);
+    let with_types = |name: &str, types: &[u32]| {
+        let shown = |ty: &u32| if *ty == 0 { "NONE".to_owned() } else { type_name(Oid(*ty)) };
+        format!("{name}({})", types.iter().map(shown).collect::<Vec<_>>().join(","))
+    };
+    match kind {
+        Scalar::Regproc => {
+            name(oid).map(quote_ident).filter(|it| matches!(by_name(it), Ok(Some(_))))
+        }
+        Scalar::Regprocedure => {
+            signature(oid).map(|(name, types)| with_types(&quote_ident(name), types))
+        }
+        Scalar::Regoper => operator()
+            .filter(|it| only_operator(it.symbol).is_some())
+            .map(|it| it.symbol.to_owned()),
+        Scalar::Regoperator => operator().map(|it| with_types(it.symbol, &[it.left, it.right])),
+        _ => None,
+    }
+}
+
+/// The operator with a symbol, if there is just one.
+pub fn only_operator(symbol: &str) -> Option<Oid> {
+    let mut found = operators().filter(|it| it.symbol == symbol);
+    found.next().filter(|_| found.next().is_none()).map(|it| it.oid)
+}
+
 /// Whether an operator has that oid.
 pub fn is_operator(oid: u32) -> bool {
     OPERATORS.iter().any(|words| number(words[0]) == oid)
