@@ -253,13 +253,20 @@ impl Printer<'_> {
     /// A key of ORDER BY or DISTINCT ON, where a bare name would mean an output column.
     fn query_key(&self, value: &Expr, naming: Naming<'_>, level: Level<'_>) -> String {
         let key = self.key(value, level);
-        let mut outputs =
-            level.bare.and(level.select).into_iter().flat_map(|select| &select.outputs).enumerate();
+        let mut outputs = level.select.into_iter().flat_map(|select| &select.outputs).enumerate();
         let is_hidden = outputs.any(|(at, it)| {
             quote_ident(naming.names.get(at).unwrap_or(&it.name)) == key
                 && self.text(&it.value, level) != key
         });
-        if is_hidden { self.key(value, Level { bare: None, ..level }) } else { key }
+        if !is_hidden {
+            return key;
+        }
+        let qualified = self.key(value, Level { bare: None, ..level });
+        match value.kind {
+            // A merged column of a full join has no table.
+            Kind::Output(at) if qualified == key => (at + 1).to_string(),
+            _ => qualified,
+        }
     }
 
     fn group(&self, item: &GroupItem, level: Level<'_>) -> String {

@@ -176,11 +176,19 @@ fn check_queries(with: &ast::With, place: Place) -> Result<()> {
     Ok(())
 }
 
+/// Whether a WITH query is among some joins. A dump has these in parentheses.
+fn reads_directly(item: &ast::FromItem, name: &str) -> bool {
+    item.sources().any(|source| match &source.kind {
+        ast::SourceKind::Joined(inner) if source.alias.is_none() => reads_directly(inner, name),
+        _ => named(source, name).is_some(),
+    })
+}
+
 /// With SEARCH or CYCLE, the recursive term is a SELECT that reads the query directly.
 fn check_step(step: &ast::Query, name: &str) -> Result<()> {
     let message = "with a SEARCH or CYCLE clause, the right side of the UNION must be a SELECT";
     let select = step.as_select().ok_or_else(|| BindError::syntax(message))?;
-    if select.from.iter().flat_map(ast::FromItem::sources).any(|it| named(it, name).is_some()) {
+    if select.from.iter().any(|item| reads_directly(item, name)) {
         return Ok(());
     }
     let message = format!(

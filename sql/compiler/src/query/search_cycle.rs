@@ -23,11 +23,7 @@ pub(super) fn carrying_added_columns<'t>(cte: &tree::Cte, step: &'t Query) -> Co
     let mut step = Cow::Borrowed(step);
     if cte.added_columns() > 0
         && let Body::Select(select) = &mut step.to_mut().body
-        && let Some(itself) = select
-            .from
-            .iter()
-            .flat_map(FromItem::sources)
-            .find(|it| it.kind == SourceKind::Cte(cte.item.id))
+        && let Some(itself) = select.from.iter().find_map(|item| reference_to(cte, item))
     {
         let added = select.outputs.len()..itself.item.columns.len();
         select.outputs.extend(
@@ -35,6 +31,14 @@ pub(super) fn carrying_added_columns<'t>(cte: &tree::Cte, step: &'t Query) -> Co
         );
     }
     step
+}
+
+/// The source among some joins that reads a WITH query.
+fn reference_to<'t>(cte: &tree::Cte, item: &'t FromItem) -> Option<&'t tree::Source> {
+    item.sources().find_map(|source| match &source.kind {
+        SourceKind::Joined(inner, None) => reference_to(cte, inner),
+        kind => (*kind == SourceKind::Cte(cte.item.id)).then_some(source),
+    })
 }
 
 impl Compiler<'_> {
