@@ -79,9 +79,17 @@ pub struct Routine {
     /// It is neither that nor STABLE.
     pub is_volatile: bool,
     /// The body of a function in SQL, if it means the same when inlined.
-    pub sql: Option<String>,
+    pub sql: Option<SqlBody>,
     /// It came with the type of ranges or multiranges that it returns, and has no body.
     pub is_constructor: bool,
+}
+
+/// The body of a function in SQL.
+#[derive(Clone, Debug)]
+pub struct SqlBody {
+    pub text: String,
+    /// The statements of a body in RETURN or BEGIN ATOMIC form, which run in place of its text.
+    pub resolved: Vec<Stored>,
 }
 
 /// What is called under another name: an operator's or a cast's function.

@@ -3,12 +3,15 @@
 
 use std::fmt::Write as _;
 
+use binder::Binder;
 use catalog::objects::routines::{
     AggregateKind, ArgumentMode, Routine, RoutineArgument, RoutineKind, RoutineType, Volatility,
 };
+use functions::context::ParameterTypes;
+use printer::Printer;
 use schema::built_in::objects;
 use schema::names;
-use syntax::lexer::psql_reads_as_block;
+use syntax::lexer::with_quoted_begin;
 use types::text::quoting::quote_ident;
 
 use crate::context::SystemContext;
@@ -128,17 +131,23 @@ pub(crate) fn definition(system: &SystemContext, routine: &Routine) -> String {
         let _ = writeln!(out, " {setting}");
     }
     let tag = format!("${}$", word.to_lowercase());
-    let body = standard_body(routine).unwrap_or_else(|| format!("AS {tag}{}{tag}", routine.body));
+    let body =
+        standard_body(system, routine).unwrap_or_else(|| format!("AS {tag}{}{tag}", routine.body));
     let _ = writeln!(out, "{body}");
     out
 }
 
 /// As `pg_get_function_sqlbody` answers. pg_dump writes this in place of a string, so a restore
-/// records again what the body depends on. A body that psql would cut at the wrong place stays a
-/// string.
-pub(crate) fn standard_body(routine: &Routine) -> Option<String> {
-    let statements = routine.body.trim();
-    let end = if statements.ends_with(';') { "" } else { ";" };
-    let is_block = !routine.resolved.is_empty() && psql_reads_as_block(statements);
-    is_block.then(|| format!("BEGIN ATOMIC\n {statements}{end}\nEND"))
+/// resolves the body again. A body that reads another session's temporary table stays a string.
+pub(crate) fn standard_body(system: &SystemContext, routine: &Routine) -> Option<String> {
+    let (view, settings) = (system.schema_view(), &system.settings);
+    let signature =
+        settings.routines.by_oid(routine.oid).filter(|_| !routine.resolved.is_empty())?;
+    let (parameters, mut statements) = (ParameterTypes::default(), String::new());
+    for stored in &routine.resolved {
+        let query = Binder::new(view, settings, &parameters).body_statement(stored)?;
+        statements += &Printer::new(view, settings, false).body_statement(&query, signature);
+        statements.push('\n');
+    }
+    Some(format!("BEGIN ATOMIC\n{}END", with_quoted_begin(&statements)?))
 }

@@ -28,7 +28,7 @@ use plpgsql::tree::{Fragment, VariableId};
 use plpgsql::{Returns, Signature};
 use schema::privileges::check_routine;
 use schema::routine_signatures::{self, inputs};
-use syntax::parse::parse_statements;
+use syntax::parse::{ResolvedStatement, parse_statements};
 use types::value::text_output::to_text;
 
 use crate::aggregates::Aggregation;
@@ -337,8 +337,8 @@ fn prepare(
     let shapes: Vec<Shape> = routine.arguments.iter().enumerate().map(shape).collect();
     let shown: Vec<String> = types.iter().map(|ty| ty.plain_name()).collect();
     let name = format!("{}({})", routine.name, shown.join(","));
-    let instance =
-        Arc::new(Instance::new(session, name, program, &shapes)?.collated(invocation.collation));
+    let mut instance = Instance::new(session, name, program, &shapes)?;
+    instance.resolved = resolved_statements(&routine);
     let settings = session.expression_settings();
     let argument_domains =
         DomainValue::among(inputs(&routine).map(|(_, argument)| &argument.ty), &settings)?;
@@ -349,12 +349,22 @@ fn prepare(
         routine,
         version,
         invocation: invocation.clone(),
-        instance,
+        instance: Arc::new(instance.collated(invocation.collation)),
         statements,
         aggregation: None,
         argument_domains,
         result_domains,
     })
+}
+
+/// The statements of a body in RETURN or BEGIN ATOMIC form; none for any other.
+fn resolved_statements(routine: &Routine) -> Vec<Arc<ResolvedStatement>> {
+    let statements = routine.resolved.iter().map(|tree| ResolvedStatement {
+        tree: tree.clone(),
+        variables: inputs(routine).map(|(at, _)| at + 1).collect(),
+        is_first_row_only: false,
+    });
+    statements.map(Arc::new).collect()
 }
 
 /// Whether a routine can be run at all: its syntax, and for SQL its statements too.

@@ -51,16 +51,17 @@ impl Interpreter<'_> {
 
     /// Binds a text that sees the names of a fragment.
     pub(super) fn bind(&self, text: &str, fragment: &Fragment) -> Result<Bound, Report> {
-        let parsed = match self.instance.built.get(fragment.id) {
+        let mut parsed = match self.instance.built.get(fragment.id) {
             Some(built) => vec![ParsedStatement::built(ast::Select::of([built.clone()]))],
             None => parse_statements(text)?,
         };
-        let [statement] = parsed.as_slice() else {
+        let [statement] = parsed.as_mut_slice() else {
             return Err(Report::new(
                 SqlState::SYNTAX_ERROR,
                 format!("syntax error at or near \"{}\"", fragment.text),
             ));
         };
+        statement.resolved = self.instance.resolved.get(fragment.id).cloned();
         self.bind_statement(statement, fragment)
     }
 
@@ -304,6 +305,9 @@ fn with_limit(statement: &ParsedStatement, rows: u8) -> Option<ParsedStatement> 
     }
     let mut limited = statement.clone();
     limited.tree = Arc::new(Statement::Query(Box::new(lesser)));
+    if let Some(resolved) = &mut limited.resolved {
+        Arc::make_mut(resolved).is_first_row_only = rows == 1;
+    }
     Some(limited)
 }
 

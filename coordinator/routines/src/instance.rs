@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use plpgsql::tree::{DeclaredType, Program, Variable, VariableId};
 use schema::target_table::{check_domain, guard};
 use syntax::ast::{Expr, ObjectName};
+use syntax::parse::ResolvedStatement;
 
 use crate::in_place::Appended;
 use crate::names::Use;
@@ -66,6 +67,8 @@ pub(crate) struct Instance {
     /// What its fragments stand for, if the server has built it: a trigger's condition, or the
     /// calls of an aggregate.
     pub(super) built: Vec<Expr>,
+    /// What its fragments stand for, if it is a body in RETURN or BEGIN ATOMIC form.
+    pub(super) resolved: Vec<Arc<ResolvedStatement>>,
     /// Of a trigger's condition: the trigger's name, and the roles that may have written it.
     pub(super) written_by: Option<(String, Vec<common::ids::Oid>)>,
     bound: Mutex<Vec<Option<Arc<Bound>>>>,
@@ -112,6 +115,7 @@ impl Instance {
             .collect::<Result<_, _>>()?;
         Ok(Self {
             built: Vec::new(),
+            resolved: Vec::new(),
             written_by: None,
             name,
             program,

@@ -12,7 +12,7 @@ use common::ids::Oid;
 use common::ranges::RangeKind;
 use common::types::{Scalar, SqlType};
 use functions::context::CastContext;
-use functions::routines::{Callee, Parameter, Routine as Callable, Routines};
+use functions::routines::{Callee, Parameter, Routine as Callable, Routines, SqlBody};
 use functions::user_casts::{Method, UserCast, UserCasts};
 
 use crate::built_in::functions::name as function_name;
@@ -171,7 +171,8 @@ fn signature(routine: &Routine, schema: String) -> Callable {
         is_strict: routine.is_strict,
         is_immutable: routine.volatility == Volatility::Immutable,
         is_volatile: routine.volatility == Volatility::Volatile,
-        sql: (routine.language == "sql" && !is_apart(routine)).then(|| routine.body.clone()),
+        sql: (routine.language == "sql" && !is_apart(routine))
+            .then(|| SqlBody { text: routine.body.clone(), resolved: routine.resolved.clone() }),
         is_constructor: constructed(routine).is_some(),
     }
 }

@@ -1,6 +1,7 @@
 //! Stored definitions. A tree is decoded and linked to the columns that there are now. A text of
 //! an earlier format is parsed and bound, until it has been converted.
 
+mod bodies;
 mod items;
 mod unresolved;
 

@@ -166,7 +166,7 @@ impl Binder<'_> {
     }
 
     /// 0A000 for a relation in the schema of another session's temporary objects.
-    fn refuse_temporary_of_others(&self, parts: &[String]) -> Result<()> {
+    pub(crate) fn refuse_temporary_of_others(&self, parts: &[String]) -> Result<()> {
         let is_foreign = |schema: &str| {
             schema.starts_with("pg_temp_")
                 && self.settings.temporary_schema.as_deref() != Some(schema)

@@ -55,9 +55,13 @@ fn compile_with(
     };
     let reader = statement.literal_format.as_deref();
     let reader = reader.map(|format| SessionSettings { format: *format, ..settings.clone() });
-    let bound = match names.is_some_and(Names::is_definition) {
-        true => compiler.in_definition(|| compiler.statement(&statement.tree, None))?,
-        false => compiler.statement(&statement.tree, reader.as_ref())?,
+    let resolved = statement.resolved.as_ref().map(|it| compiler.binder().called_statement(it));
+    let bound = match resolved.transpose()?.flatten() {
+        Some(query) => compiler.in_definition(|| compiler.query_statement(&query))?,
+        None if names.is_some_and(Names::is_definition) => {
+            compiler.in_definition(|| compiler.statement(&statement.tree, None))?
+        }
+        None => compiler.statement(&statement.tree, reader.as_ref())?,
     };
     let readers = compiler.live_readers.get();
     if compiler.missing_rows.get() == MissingRows::Wanted {

@@ -1,13 +1,15 @@
-//! The conditions and actions of rules: INSERT, UPDATE and DELETE.
+//! The conditions and actions of rules, and the changes in the bodies of routines.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
 use binder::rules::rows_of;
 use binder::schema::{AccessKind, RelationInfo};
+use tree::keywords::MergeMatch;
 use tree::{
-    Arbiter, Assignment, Body, Expr, FromItem, Insert, InsertedRows, ItemId, Kind, OnConflict,
-    Query, Returning, Select, Source, SourceKind, Step, Target, TargetColumn,
+    Arbiter, Assignment, Body, Expr, FromItem, Insert, InsertedRows, ItemId, Kind, MergeAction,
+    MergeClause, OnConflict, Query, Returning, Select, Source, SourceKind, Step, Target,
+    TargetColumn,
 };
 use types::text::quoting::quote_ident;
 
@@ -46,13 +48,14 @@ impl Printer<'_> {
         self.items.borrow_mut().insert(id, Rc::new(shown));
     }
 
-    /// The body of a change; `None` for MERGE, which no rule has.
+    /// The body of a change.
     pub(crate) fn change(&self, query: &Query, around: Level<'_>) -> Option<String> {
         let (Target { relation, item }, list) = query.target().zip(query.returning())?;
         let info = &self.catalog.relation_of(relation.oid)?;
         let (others, filter) = match &query.body {
             Body::Update(it) => (&*it.from, it.filter.as_ref()),
             Body::Delete(it) => (&*it.using, it.filter.as_ref()),
+            Body::Merge(it) => (&*it.source, None),
             _ => (&[][..], None),
         };
         let first = Source {
@@ -77,9 +80,41 @@ impl Printer<'_> {
                 from("   FROM ")
             ),
             Body::Delete(_) => format!(" DELETE FROM {target}{}", from("   USING ")),
+            Body::Merge(it) => {
+                let on = self.own_line("   ON ", [self.text(&it.on, level)], level);
+                let mut text = format!(" MERGE INTO {target}{}{on}", from("   USING "));
+                text.extend(it.clauses.iter().map(|when| self.merge_clause(when, info, level)));
+                text
+            }
             _ => return None,
         };
         Some(text + &self.filter(filter, level) + &self.returning(list, level))
+    }
+
+    fn merge_clause(&self, when: &MergeClause, info: &RelationInfo, level: Level<'_>) -> String {
+        let rows = match when.when {
+            MergeMatch::Matched => "MATCHED",
+            MergeMatch::NotMatched => "NOT MATCHED",
+            MergeMatch::NotMatchedBySource => "NOT MATCHED BY SOURCE",
+        };
+        let action = match &when.action {
+            MergeAction::Nothing => "DO NOTHING".to_owned(),
+            MergeAction::Delete => "DELETE".to_owned(),
+            MergeAction::Update(all) => {
+                format!("UPDATE SET {}", self.assignments(all, info, level))
+            }
+            MergeAction::Insert { values, .. } if values.is_empty() => {
+                "INSERT DEFAULT VALUES".to_owned()
+            }
+            MergeAction::Insert { columns, overriding, values } => format!(
+                "INSERT ({}){} VALUES ({})",
+                self.assigned(columns, info, level),
+                clause(" ", overriding.map(|it| it.to_string())),
+                self.list(values, level)
+            ),
+        };
+        let condition = clause(" AND ", when.condition.iter().map(|it| self.text(it, level)));
+        self.own_line("   WHEN ", [format!("{rows}{condition} THEN {action}")], level)
     }
 
     fn filter(&self, condition: Option<&Expr>, level: Level<'_>) -> String {

@@ -23,7 +23,7 @@ impl Printer<'_> {
         match &value.kind {
             Kind::Constant(constant) => self.constant(constant, value.ty),
             Kind::Parameter(number, _) => Form::Plain.of(format!("${number}")),
-            Kind::Argument(at) => Form::Plain.of(format!("${}", at + 1)),
+            Kind::Argument(at) => Form::Plain.of(self.argument_name(*at, level)),
             Kind::Column(column) => Form::Column.of(self.column(*column, level)),
             Kind::WholeRow(item) => {
                 Form::WholeRow.of(format!("{}::{}", self.star(*item), self.type_name(value.ty)))
@@ -91,7 +91,17 @@ impl Printer<'_> {
         }
     }
 
-    /// The same where a constant without a type is shown as a text.
+    /// The name of a routine's argument, in a form that no column can hide.
+    fn argument_name(&self, at: usize, level: Level<'_>) -> String {
+        let routine = self.routine.filter(|it| !level.taken.contains(&it.name));
+        match routine.and_then(|it| Some((&it.name, it.parameters.get(at)?.name.as_ref()?))) {
+            Some((_, name)) if level.taken.is_empty() => quote_ident(name),
+            Some((routine, name)) => format!("{}.{}", quote_ident(routine), quote_ident(name)),
+            None => format!("${}", at + 1),
+        }
+    }
+
+    /// An expression in which a constant without a type is shown as a text.
     pub(crate) fn settled(&self, value: &Expr, level: Level<'_>) -> Written {
         match value.as_constant().filter(|_| value.is_unknown()) {
             Some(constant) => self.constant(constant, Scalar::Text.into()),
@@ -100,6 +110,9 @@ impl Printer<'_> {
     }
 
     fn column(&self, ColumnRef { item, number }: ColumnRef, level: Level<'_>) -> String {
+        if item == ItemId::MERGE_ACTION {
+            return "merge_action()".to_owned();
+        }
         let shown = self.shown(item);
         if shown.name.is_empty() || level.bare == Some(item) {
             return shown.column(number).to_owned();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use binder::schema::{CatalogView, SYSTEM_COLUMNS};
 use functions::context::SessionSettings;
+use functions::routines::Routine;
 use tree::{Expr, Item, ItemId, Query, Select};
 use types::text::quoting::quote_ident;
 
@@ -30,6 +31,8 @@ pub struct Printer<'a> {
     /// Those of who reads the text.
     pub(crate) settings: &'a SessionSettings,
     pub(crate) pretty: bool,
+    /// The routine whose body is written, if its arguments are to have their names.
+    pub(crate) routine: Option<&'a Routine>,
     /// By how much all lines move to the left.
     outdent: usize,
     pub(crate) items: RefCell<HashMap<ItemId, Rc<Shown>>>,
@@ -112,12 +115,17 @@ impl Form {
 impl<'a> Printer<'a> {
     /// One for a reader with these settings. `pretty` selects the short form.
     pub fn new(catalog: &'a dyn CatalogView, settings: &'a SessionSettings, pretty: bool) -> Self {
-        Self { catalog, settings, pretty, outdent: 0, items: RefCell::default() }
+        Self { catalog, settings, pretty, routine: None, outdent: 0, items: RefCell::default() }
     }
 
     /// The query of a view whose columns have these names.
     pub fn view(self, query: &Query, names: &[String]) -> String {
         finished(&self.query(query, Naming { names, is_visible: true }, Level::default())) + ";"
+    }
+
+    /// A statement of a routine's body.
+    pub fn body_statement(self, query: &Query, routine: &'a Routine) -> String {
+        Self { routine: Some(routine), ..self }.view(query, &[])
     }
 
     /// The condition of a policy, which is stored as a query of its table.

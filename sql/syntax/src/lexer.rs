@@ -80,27 +80,15 @@ pub(crate) fn tokenize(
     Ok((lexer.tokens, lexer.notices))
 }
 
-/// Whether psql finds the end of a BEGIN ATOMIC block with these statements. It counts BEGIN, CASE
-/// and END outside of parentheses, also where they are names, as in `t.begin`.
-pub fn psql_reads_as_block(statements: &str) -> bool {
-    let Ok((tokens, _)) = tokenize(statements, Origin::Stored) else { return false };
-    let (mut parentheses, mut blocks) = (0_i64, 0_i64);
-    for TokenWithSpan { token, .. } in tokens {
-        match token {
-            Token::LParen => parentheses += 1,
-            Token::RParen => parentheses -= 1,
-            Token::Word(word) if parentheses == 0 && word.quote_style.is_none() => {
-                match word.value.as_str() {
-                    "begin" | "case" => blocks += 1,
-                    "end" if blocks == 0 => return false,
-                    "end" => blocks -= 1,
-                    _ => {}
-                }
-            }
-            _ => {}
-        }
+/// Printed statements with quotes around each name `begin`. In a BEGIN ATOMIC block, psql would
+/// take it for the start of another block.
+pub fn with_quoted_begin(statements: &str) -> Option<String> {
+    let (tokens, _) = tokenize(statements, Origin::Stored).ok()?;
+    let mut quoted = statements.to_owned();
+    for span in tokens.iter().rev().map(span_of).filter(|it| it.text(statements) == "begin") {
+        quoted.replace_range(span.start()..span.end(), "\"begin\"");
     }
-    blocks == 0
+    Some(quoted)
 }
 
 /// The bytes of one of these tokens.

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use common::definitions::Stored;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use sqlparser::tokenizer::Token;
@@ -32,12 +33,24 @@ pub struct ParsedStatement {
     pub literal_format: Option<Arc<FormatSettings>>,
     /// The variables of the program that it stands in.
     pub names: Option<Arc<dyn Names>>,
+    /// What runs in place of `tree`, in a body in RETURN or BEGIN ATOMIC form.
+    pub resolved: Option<Arc<ResolvedStatement>>,
     /// It is built in, and may name relations by their oids ([`ObjectName::of_oid`]).
     pub is_own: bool,
     /// Rules do not rewrite it. So it is with built-in statements, unless they act for a user.
     pub ignores_rules: bool,
     /// Names that were too long; they are reported with the statement.
     pub notices: Arc<[Report]>,
+}
+
+/// A statement of a routine, as it was bound when the routine was created.
+#[derive(Clone, Debug)]
+pub struct ResolvedStatement {
+    pub tree: Stored,
+    /// For each argument that callers give, the number of its variable, as in `$1`.
+    pub variables: Vec<usize>,
+    /// The routine reads only the first row.
+    pub is_first_row_only: bool,
 }
 
 impl ParsedStatement {
@@ -49,6 +62,7 @@ impl ParsedStatement {
             tree,
             literal_format: None,
             names: None,
+            resolved: None,
             is_own: false,
             ignores_rules: false,
             notices: Arc::default(),
@@ -100,7 +114,13 @@ impl ParsedStatement {
             Statement::Query(query) => query.to_string().into(),
             _ => Arc::clone(&self.text),
         };
-        Self { text, tree: Arc::new(statement), notices: Arc::default(), ..self.clone() }
+        Self {
+            text,
+            tree: Arc::new(statement),
+            resolved: None,
+            notices: Arc::default(),
+            ..self.clone()
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! altered. They are sought when the statement has made its changes, so no statement can forget
 //! them.
 //!
-//! The text of a body is what runs. After a rename it is rewritten from the body's trees.
+//! The trees of a body are what runs. After a rename its text is rewritten from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -209,20 +209,28 @@ fn renewed(routine: &Routine, old: &Catalog, new: &Catalog) -> Result<Option<Rou
     let type_in = |catalog: &Catalog, (table, attnum): (Oid, i16)| {
         Some(catalog.context.state.table_ref(table)?.column(attnum)?.ty)
     };
-    let meant = new.trees(routine);
     if old.columns(routine).into_iter().any(|it| type_in(old, it) != type_in(new, it)) {
-        return Ok(Some(Routine { resolved: meant.ok_or_else(refused)?, ..routine.clone() }));
+        return retyped(routine, before, old, new).map(Some).ok_or_else(refused);
     }
     let body = new.text(routine).ok_or_else(refused)?;
-    if body != before || meant.is_none() && old.trees(routine).is_some() {
-        let resolved = standard_body::trees(routine.oid, &body, &new.view, &new.neutral)
-            .filter(|all| all.len() == routine.resolved.len())
-            .ok_or_else(refused)?;
-        return Ok(Some(Routine { body, resolved, ..routine.clone() }));
+    if body == before {
+        return Ok(None);
     }
-    // A `*` in the text may stand for more columns now.
-    let calls = |all: &[Stored]| all.iter().map(Stored::named).collect::<Vec<_>>();
-    let meant = meant.filter(|all| calls(all) == calls(&routine.resolved));
-    let meant = meant.map(|resolved| Routine { resolved, ..routine.clone() });
-    Ok(meant.filter(|it| new.columns(it) != new.columns(routine)))
+    // A dump must be able to restore it.
+    standard_body::trees(routine.oid, &body, &new.view, &new.neutral).ok_or_else(refused)?;
+    Ok(Some(Routine { body, ..routine.clone() }))
+}
+
+/// A routine whose body is bound for the new types of its columns. The written text has no casts
+/// for the old types, so it is preferred to the `printed` one while it means the same.
+fn retyped(routine: &Routine, printed: String, old: &Catalog, new: &Catalog) -> Option<Routine> {
+    let bound_in =
+        |catalog: &Catalog| Some(Routine { resolved: catalog.trees(routine)?, ..routine.clone() });
+    if bound_in(old).and_then(|it| old.text(&it)).as_ref() == Some(&printed)
+        && let Some(written) = bound_in(new).filter(|it| new.columns(it) == old.columns(routine))
+    {
+        return Some(written);
+    }
+    let resolved = standard_body::trees(routine.oid, &printed, &new.view, &new.neutral)?;
+    Some(Routine { body: printed, resolved, ..routine.clone() })
 }

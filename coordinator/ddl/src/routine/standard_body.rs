@@ -1,7 +1,9 @@
 //! A body that is written with RETURN or BEGIN ATOMIC means the objects that its names find when
-//! the routine is created. It is stored as text, so these names get their schemas, and a caller's
-//! search path cannot change what it reads, writes or calls. Its statements are also stored as
-//! trees, from which `dependency::body_dependents` knows what it uses.
+//! the routine is created. So its statements are stored as trees, which calls run and dumps show,
+//! and from which `dependency::body_dependents` knows what it uses.
+//!
+//! The text is kept too, with schemas for its names. It runs on nodes of earlier releases, and when
+//! a temporary object of the trees is gone. It is bound again when a column gets another type.
 
 use std::ops::ControlFlow;
 
@@ -22,10 +24,11 @@ use syntax::ast::visit::changing::{Node as _, Visitor, walk_expr, walk_query, wa
 use syntax::ast::{Expr, Ident, Kind, ObjectName, Query, Source, SourceKind, TypeName};
 use syntax::parse::parse_statements;
 use syntax::statement::Statement;
+use tree::Changer;
 use tree::stored::encode_query;
 
 use crate::change::proposal::propose_now;
-use crate::expression::stored_expression::with_oids;
+use crate::expression::stored_expression::{ImplicitNames, with_oids};
 use crate::lookup::context::DdlContext;
 
 /// From this protocol on, nodes keep the trees of a body.
@@ -44,7 +47,6 @@ pub(super) async fn record(session: &SessionState, routine: &Routine) -> Result<
 }
 
 /// Another text with the same trees, for a body that needs a search path, as `nextval('own')` does.
-/// A restore has no search path.
 fn for_any_path(session: &SessionState, routine: &Routine, resolved: &[Stored]) -> Option<String> {
     let (view, mut neutral) = (session.view(), DdlContext::of(session));
     neutral.settings = neutral.settings.for_definition();
@@ -93,7 +95,8 @@ pub(crate) fn trees(
         };
         let parameters = ParameterTypes::default();
         let binder = Binder::new(view, &context.settings, &parameters);
-        let bound = binder.in_function(signature, &types).statement(&query).ok()?;
+        let mut bound = binder.in_function(signature, &types).statement(&query).ok()?;
+        ImplicitNames(context).query(&mut bound);
         all.push(encode_query(bound).ok()?);
     }
     Some(all)

@@ -212,7 +212,7 @@ pub(super) fn about_function(system: &SystemContext, name: &str, oid: Oid) -> Op
         }
         ("pg_get_function_result", Some(routine)) => routine_text::result(system, routine),
         ("pg_get_function_result", None) => built_in::functions::result(oid),
-        ("pg_get_function_sqlbody", Some(routine)) => routine_text::standard_body(routine),
+        ("pg_get_function_sqlbody", Some(routine)) => routine_text::standard_body(system, routine),
         ("pg_get_functiondef", Some(routine)) => Some(routine_text::definition(system, routine)),
         _ => None,
     }

@@ -15,7 +15,7 @@ const PARAMETERS_MAX: usize = 65_535;
 
 impl Binder<'_> {
     /// `$number`.
-    pub(super) fn parameter(&self, number: usize) -> Result<Expr> {
+    pub(crate) fn parameter(&self, number: usize) -> Result<Expr> {
         let found = if self.names.is_some_and(Names::has_parameters) || self.arguments.is_some() {
             self.or_variable(None, &[Ident::new(format!("${number}"))])?
         } else {

@@ -172,13 +172,23 @@ impl Compiler<'_> {
         body: &ast::Expr,
         result: SqlType,
     ) -> Result<TypedExpr> {
+        let scope = Scope::default();
+        let env = Environment::new(&scope, None, None, "a function's body");
+        if let Some(query) = self.resolved_body(routine)
+            && let Some([only]) = query.as_select().map(|select| select.outputs.as_slice())
+        {
+            return self.in_definition(|| self.expression(&only.value, &env));
+        }
         let types: Vec<SqlType> = self.arguments.iter().map(|argument| argument.ty).collect();
         let tree =
             self.binder().in_function(routine, &types).standalone(body, &[], Some(result))?;
-        self.expression(
-            &tree,
-            &Environment::new(&Scope::default(), None, None, "a function's body"),
-        )
+        self.expression(&tree, &env)
+    }
+
+    /// The only statement of a body in RETURN or BEGIN ATOMIC form.
+    pub(crate) fn resolved_body(&self, routine: &Routine) -> Option<tree::Query> {
+        let [only] = routine.sql.as_ref()?.resolved.as_slice() else { return None };
+        self.binder().body_statement(only)
     }
 
     /// What a function in SQL computes, with the arguments in it, where it is nothing but an
@@ -187,9 +197,9 @@ impl Compiler<'_> {
         let RoutineType::Value(result) = &routine.result else { return Ok(None) };
         let Some(tree) = routine
             .sql
-            .as_deref()
+            .as_ref()
             .filter(|_| !routine.returns_set && !routine.is_procedure)
-            .and_then(only_expression)
+            .and_then(|body| only_expression(&body.text))
         else {
             return Ok(None);
         };

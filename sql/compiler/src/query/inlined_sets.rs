@@ -89,7 +89,8 @@ impl Compiler<'_> {
         if is_record != record.is_some() {
             return None;
         }
-        let (query, arguments) = (only_query(routine.sql.as_deref()?)?, self.arguments_of(value)?);
+        let (query, arguments) =
+            (only_query(&routine.sql.as_ref()?.text)?, self.arguments_of(value)?);
         let calls = called_before || arguments.iter().any(|argument| has_call(&argument.expr));
         let inside = Compiler {
             inlines_sets: true,
@@ -162,8 +163,13 @@ impl Compiler<'_> {
         };
         name_columns(&mut declared, item.item);
         let types: Vec<SqlType> = self.arguments.iter().map(|argument| argument.ty).collect();
-        let query = self.binder().in_function(routine, &types).statement(query).ok()?;
-        let mut body = self.query(&query, None, None).ok()?;
+        let mut body = match self.resolved_body(routine) {
+            Some(query) => self.in_definition(|| self.query(&query, None, None)).ok()?,
+            None => {
+                let query = self.binder().in_function(routine, &types).statement(query).ok()?;
+                self.query(&query, None, None).ok()?
+            }
+        };
         body.plan = self.with_effects(body.plan).ok()?;
         Some(as_item(self.as_declared(body, declared)?, item.item))
     }
