@@ -84,7 +84,8 @@ impl Aggregation {
             returns_set: false,
         };
         let steps = std::iter::once(&aggregate.transition).chain(&aggregate.last);
-        let (program, fragments) = plpgsql::sql_body(steps.map(|it| it.name.clone()), &signature)?;
+        let (program, fragments) =
+            plpgsql::sql_body(steps.map(|it| it.name.clone()), &signature, 0..=count)?;
         let shapes: Vec<Shape> =
             std::iter::once(&state).chain(&arguments).copied().map(Shape::Value).collect();
         let mut instance = Instance::new(session, routine.name.clone(), program, &shapes)?;

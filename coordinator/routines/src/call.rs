@@ -314,7 +314,8 @@ fn prepare(
                 .iter()
                 .map(|statement| statement.text().to_owned())
                 .collect::<Vec<_>>();
-            let (program, statements) = plpgsql::sql_body(texts, &signature)?;
+            let positions = inputs(&routine).map(|(at, _)| at);
+            let (program, statements) = plpgsql::sql_body(texts, &signature, positions)?;
             (program, Some(statements))
         }
         _ => (plpgsql::parse(&routine.body, &signature)?, None),
@@ -359,11 +360,10 @@ fn prepare(
 
 /// The statements of a body in RETURN or BEGIN ATOMIC form; none for any other.
 fn resolved_statements(routine: &Routine) -> Vec<Arc<ResolvedStatement>> {
-    let statements = routine.resolved.iter().map(|tree| ResolvedStatement {
-        tree: tree.clone(),
-        variables: inputs(routine).map(|(at, _)| at + 1).collect(),
-        is_first_row_only: false,
-    });
+    let statements = routine
+        .resolved
+        .iter()
+        .map(|tree| ResolvedStatement { tree: tree.clone(), is_first_row_only: false });
     statements.map(Arc::new).collect()
 }
 

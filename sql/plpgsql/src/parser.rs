@@ -87,11 +87,17 @@ pub fn parse(text: &str, signature: &Signature<'_>) -> Result<Program, Report> {
 
 /// A body in SQL: its statements, which see the function's arguments. The program has no statements
 /// of its own.
+///
+/// `$1` and the like count only the arguments at the positions `inputs`.
 pub fn sql_body(
     statements: impl IntoIterator<Item = String>,
     signature: &Signature<'_>,
+    inputs: impl IntoIterator<Item = usize>,
 ) -> Result<(Program, Vec<Fragment>), Report> {
     let mut parser = Parser::new("", signature)?;
+    for (number, position) in (1..).zip(inputs) {
+        parser.scope = parser.scope.variable(&format!("${number}"), VariableId(1 + position));
+    }
     let fragments: Vec<Fragment> =
         statements.into_iter().map(|text| parser.fragment(text)).collect();
     let body = Block {

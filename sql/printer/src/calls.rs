@@ -71,6 +71,10 @@ impl Printer<'_> {
 
     /// What rows are sorted or grouped by: a column as it is, anything else in parentheses.
     pub(crate) fn key(&self, value: &Expr, level: Level<'_>) -> String {
+        // An output column would hide the name of an argument.
+        if let Kind::Argument(at) = value.kind {
+            return format!("${}", at + 1);
+        }
         let Written { text, form } = self.expression(value, level);
         let is_number = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
         match form {

@@ -94,7 +94,12 @@ impl Printer<'_> {
     /// The name of a routine's argument, in a form that no column can hide.
     fn argument_name(&self, at: usize, level: Level<'_>) -> String {
         let routine = self.routine.filter(|it| !level.taken.contains(&it.name));
-        match routine.and_then(|it| Some((&it.name, it.parameters.get(at)?.name.as_ref()?))) {
+        let named = routine.and_then(|it| Some((&it.name, it.parameters.get(at)?.name.as_ref()?)));
+        // The rows of ON CONFLICT and RETURNING, and the columns of VALUES, have such names.
+        let named = named.filter(|(routine, name)| {
+            !matches!(routine.as_str(), "excluded" | "old" | "new") && !name.starts_with("column")
+        });
+        match named {
             Some((_, name)) if level.taken.is_empty() => quote_ident(name),
             Some((routine, name)) => format!("{}.{}", quote_ident(routine), quote_ident(name)),
             None => format!("${}", at + 1),

@@ -47,8 +47,6 @@ pub struct ParsedStatement {
 #[derive(Clone, Debug)]
 pub struct ResolvedStatement {
     pub tree: Stored,
-    /// For each argument that callers give, the number of its variable, as in `$1`.
-    pub variables: Vec<usize>,
     /// The routine reads only the first row.
     pub is_first_row_only: bool,
 }

@@ -26,8 +26,7 @@ impl Binder<'_> {
     /// The same for a routine that is called, whose arguments are variables.
     pub fn called_statement(&self, resolved: &ResolvedStatement) -> Result<Option<Query>> {
         let Some(mut query) = self.body_statement(&resolved.tree) else { return Ok(None) };
-        let mut arguments =
-            Arguments { binder: self, variables: &resolved.variables, outcome: Ok(()) };
+        let mut arguments = Arguments { binder: self, outcome: Ok(()) };
         arguments.query(&mut query);
         arguments.outcome?;
         if resolved.is_first_row_only {
@@ -65,14 +64,17 @@ impl Changer for Reach<'_> {
 /// Replaces each argument with the parameter that its variable becomes.
 struct Arguments<'a> {
     binder: &'a Binder<'a>,
-    variables: &'a [usize],
     outcome: Result<()>,
 }
 
 impl Changer for Arguments<'_> {
     fn expr(&mut self, expr: &mut Expr) {
         let Kind::Argument(at) = expr.kind else { return expr.change_parts(self) };
-        match self.binder.parameter(self.variables.get(at).copied().unwrap_or(0)) {
+        match self.binder.parameter(at + 1) {
+            // The body was resolved without the collation of a call.
+            Ok(Expr { kind: Kind::Parameter(number, _), ty, .. }) => {
+                *expr = Expr::new(Kind::Parameter(number, ty.domain_collation()), ty);
+            }
             Ok(parameter) => *expr = parameter,
             Err(error) => self.outcome = Err(error),
         }

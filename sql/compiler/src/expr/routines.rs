@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use common::collations::Collation;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
@@ -125,10 +126,10 @@ impl Compiler<'_> {
             .collected
             .filter(|_| env.sets_allowed)
             .ok_or_else(|| crate::context::placeholders::not_allowed(env.clause))?;
-        let ty = call.value.ty;
+        let TypedExpr { ty, collation, .. } = call.value;
         let mut sets = collected.sets.borrow_mut();
         sets.push(call.into_set());
-        Ok(TypedExpr::new(placeholder(SET, sets.len() - 1), ty))
+        Ok(TypedExpr::new(placeholder(SET, sets.len() - 1), ty).collated(collation))
     }
 
     /// CALL.
@@ -224,7 +225,7 @@ impl Compiler<'_> {
         let is_null = tests.filter(|_| routine.is_strict).reduce(Expr::or);
         // As in a call, the arguments have one collation together, and the result has it too.
         let collation = common_collation(&arguments)?;
-        let implicit = collation.collation().map_or(Derivation::Default, Derivation::Implicit);
+        let implicit = of_arguments(routine, collation.collation());
         let arguments = arguments.into_iter().map(|it| in_collation(it, implicit)).collect();
         let mut inlining = self.inlining.clone();
         inlining.push(routine.oid);
@@ -257,6 +258,13 @@ impl Compiler<'_> {
         let Some(is_null) = is_null else { return Ok(Some(value)) };
         null_if(is_null, value).map(Some)
     }
+}
+
+/// Returns the collation that the arguments of a call have inside its body. A body that was
+/// resolved when it was created does not see that of the call.
+pub(crate) fn of_arguments(routine: &Routine, of_call: Option<Collation>) -> Derivation {
+    let is_text = routine.sql.as_ref().is_none_or(|it| it.resolved.is_empty());
+    of_call.filter(|_| is_text).map_or(Derivation::Default, Derivation::Implicit)
 }
 
 /// A value with the collation of a call, or else with that of its type.

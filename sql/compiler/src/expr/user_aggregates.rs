@@ -36,7 +36,14 @@ impl Compiler<'_> {
         let rows = self.any_aggregate(&collected(function, trees.clone(), &types)?, env)?;
         let collation = match types.as_slice() {
             [ty] if !ty.is_array => rows.collation,
-            _ => self.collation_of_fields(&trees, env)?,
+            _ => match self.collation_of_fields(&trees, env)? {
+                // The type of the rows also knows the collations of subqueries.
+                Derivation::Default => (rows.ty.element().row_definition())
+                    .filter(|row| row.is_anonymous())
+                    .and_then(|row| row.attributes.iter().find_map(|it| it.collation))
+                    .map_or(Derivation::Default, Derivation::Implicit),
+                derived => derived,
+            },
         };
         let partition = partition_name(function, env);
         let partition = partition.map(|call| self.any_aggregate(&call, env)).transpose()?;

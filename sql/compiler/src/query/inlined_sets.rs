@@ -13,7 +13,6 @@ use std::sync::Arc;
 use common::types::{Scalar, SqlType};
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, ExprSchemable};
-use functions::collation::Derivation;
 use functions::context::CastContext;
 use functions::effects::{has_part, has_subquery};
 use functions::resolve;
@@ -32,7 +31,7 @@ use crate::context::plan::one_row;
 use crate::context::relation::{Output, Relation, name_columns};
 use crate::context::scope::{Scope, Source};
 use crate::error::Result;
-use crate::expr::routines::BoundRoutine;
+use crate::expr::routines::{BoundRoutine, of_arguments};
 use crate::expr::rows::row_outputs;
 use crate::query::from_clause::as_item;
 use crate::query::set_returning::FunctionItem;
@@ -139,7 +138,8 @@ impl Compiler<'_> {
             None => part.is_volatile_node(),
         };
         let call = as_call(&call.expr)?;
-        let collation = call.invocation.collation.map_or(Derivation::Default, Derivation::Implicit);
+        let collation =
+            of_arguments(routines.by_oid(call.invocation.oid)?, call.invocation.collation);
         let argument = |(expr, ty): (&Expr, &SqlType)| {
             // A polymorphic argument may be a decimal, which its type does not say.
             let has_form = expr.get_type(&DFSchema::empty()).is_ok_and(|form| form == ty.arrow());
