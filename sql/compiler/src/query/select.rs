@@ -304,7 +304,12 @@ impl Compiler<'_> {
         }
         let mut distinct_on = Vec::new();
         for tree in select.distinct.iter().flatten() {
-            distinct_on.push(self.order_item(tree, &outputs, env)?.value(&outputs).clone());
+            // A key that ORDER BY has too is compiled once, because it may be volatile.
+            let sorted = order.iter().position(|it| it.value == *tree && !it.by_code_points);
+            distinct_on.push(match sorted {
+                Some(at) => items[at].0.value(&outputs).clone(),
+                None => self.order_item(tree, &outputs, env)?.value(&outputs).clone(),
+            });
         }
         Ok(Expressions {
             outputs,
