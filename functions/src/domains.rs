@@ -359,6 +359,7 @@ fn values_in(array: &ArrayRef, ty: SqlType) -> DataFusionResult<Vec<Datum>> {
         return Ok(rows);
     }
     let value = |row| match array.as_struct_opt().zip(ty.row_definition()) {
+        Some((records, _)) if records.is_null(row) => Ok(Datum::Null),
         Some((records, definition)) => {
             let fields = records.columns().iter().zip(&definition.attributes);
             let fields = fields.map(|(column, it)| cell(column, row, it.ty).map(|v| (it.ty, v)));

@@ -216,8 +216,16 @@ pub(crate) fn lists(
     lengths: Vec<usize>,
     nulls: Option<NullBuffer>,
 ) -> DataFusionResult<ArrayRef> {
-    let item = Arc::new(Field::new("item", DataType::Struct(fields.clone()), true));
-    let records = Arc::new(StructArray::try_new(fields, columns, None)?);
+    lists_of(StructArray::try_new(fields, columns, None)?, lengths, nulls)
+}
+
+fn lists_of(
+    records: StructArray,
+    lengths: Vec<usize>,
+    nulls: Option<NullBuffer>,
+) -> DataFusionResult<ArrayRef> {
+    let item = Arc::new(Field::new("item", records.data_type().clone(), true));
+    let records = Arc::new(records);
     Ok(Arc::new(ListArray::try_new(item, OffsetBuffer::from_lengths(lengths), records, nulls)?))
 }
 
@@ -266,7 +274,10 @@ fn defined_records(call: &Call<'_>, args: &ScalarFunctionArgs) -> DataFusionResu
         types.iter().zip(&values).map(|(ty, column)| array_from(*ty, column).map_err(raise_row));
     let arrays = arrays.collect::<DataFusionResult<Vec<_>>>()?;
     let arrow: Vec<DataType> = arrays.iter().map(|array| array.data_type().clone()).collect();
-    answer(lists(fields_of(&arrow), arrays, lengths, None)?, constant)
+    // The one record of a NULL document is NULL itself, so that no domain checks its columns.
+    let nulls = given.nulls().filter(|_| !function.ends_with("set")).cloned();
+    let records = StructArray::try_new(fields_of(&arrow), arrays, nulls)?;
+    answer(lists_of(records, lengths, None)?, constant)
 }
 
 fn records(

@@ -114,10 +114,9 @@ fn of_columns(
 ) -> Result<Option<Conditions>> {
     let mut columns = Vec::new();
     for (at, attribute) in row.definition().visible() {
-        // An anonymous row has its domains in the types of its columns.
-        let domain = attribute.domain.or(attribute.ty.alias_oid());
         columns.extend(
-            of_type(attribute.ty, domain, settings, calls)?.map(|conditions| (at, conditions)),
+            of_type(attribute.ty, attribute.domain, settings, calls)?
+                .map(|conditions| (at, conditions)),
         );
     }
     Ok((!columns.is_empty()).then_some(Conditions::Columns(columns)))

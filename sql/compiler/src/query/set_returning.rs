@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use binder::expr::call::arranged;
+use common::composites::RowType;
 use common::types::{Scalar, SqlType};
 use datafusion::common::TableReference;
 use datafusion::logical_expr::Expr;
@@ -131,7 +132,7 @@ impl Compiler<'_> {
                 && !set.of_records
                 && !name.is_empty()
             {
-                *ty = record;
+                *ty = with_domains(record);
             }
         }
         let is_populated = resolve::is_defined_record_set(name)
@@ -271,4 +272,11 @@ impl Compiler<'_> {
         plan.columns.drain(hidden);
         Ok((plan, results))
     }
+}
+
+/// Returns the row type of a column definition list in a form whose domains are checked.
+fn with_domains(record: SqlType) -> SqlType {
+    let Some(mut row) = record.row_definition().cloned() else { return record };
+    row.attributes.iter_mut().for_each(|column| column.domain = column.ty.alias_oid());
+    Scalar::Row(RowType::intern(row)).into()
 }
