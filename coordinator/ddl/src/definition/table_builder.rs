@@ -106,13 +106,13 @@ impl<'a> TableBuilder<'a> {
             name_not_null(&mut table, &column, name)?;
         }
         check_generated(&mut table.columns, &draft.generated, self.settings)?;
-        let sequences = draft
+        let sequences: Vec<_> = draft
             .sequences
             .iter()
             .map(|owned| self.owned_sequence(&mut table, owned))
             .collect::<Result<_, _>>()?;
         for check in std::mem::take(&mut draft.checks) {
-            let check = self.check(&table, check)?;
+            let check = self.check(&table, &sequences, check)?;
             table.checks.push(check);
         }
         let mut new = NewTable { table, indexes: Vec::new(), maps: vec![map], sequences };
@@ -354,8 +354,14 @@ impl<'a> TableBuilder<'a> {
         owned.make(oid, name, table, attnum)
     }
 
-    /// A CHECK constraint over the table's columns.
-    pub(crate) fn check(&mut self, table: &Table, draft: CheckDraft) -> Result<Check, Report> {
+    /// A CHECK constraint over the table's columns. It may name the `sequences` that are
+    /// created with the table.
+    pub(crate) fn check(
+        &mut self,
+        table: &Table,
+        sequences: &[Sequence],
+        draft: CheckDraft,
+    ) -> Result<Check, Report> {
         let CheckDraft {
             name, expression, no_inherit, inheritance, not_enforced, is_not_null, ..
         } = draft;
@@ -365,6 +371,9 @@ impl<'a> TableBuilder<'a> {
         let context = DdlContext { state: Arc::clone(self.state), settings: self.settings.clone() };
         let own = (self.schema, self.name);
         let tree = stored_expression::with_own_oid(&tree, own, table.oid, &context);
+        let tree = sequences.iter().fold(tree, |tree, it| {
+            stored_expression::with_own_oid(&tree, (it.schema, &it.name), it.oid, &context)
+        });
         let tree = stored_expression::with_oids(&tree, &context)?;
         let ty = compiler::bind_check(&tree, &columns, self.settings)?.ty;
         let expression = to_store(&tree, &compiler::one_row_of(&columns), Some(ty), self.settings)?;

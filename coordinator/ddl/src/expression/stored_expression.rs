@@ -57,7 +57,8 @@ impl Changer for ImplicitNames<'_> {
     }
 }
 
-/// An expression with `oid` in the `regclass` constants that name a table which is being created.
+/// An expression with `oid` in the `regclass` constants that name a relation which is being
+/// created.
 pub(crate) fn with_own_oid(
     expr: &Expr,
     (schema, table): (Oid, &str),
@@ -74,6 +75,13 @@ pub(crate) fn with_own_oid(
     };
     let mut expr = expr.clone();
     visit::change(&mut expr, |part| {
+        if let Kind::Call(call) = &mut part.kind
+            && is_of_sequence(&call.name)
+            && let Some(first) = call.arguments.first_mut()
+            && let Some(number) = first.value.as_string().and_then(own)
+        {
+            first.value = Expr::string(number);
+        }
         if let Kind::Cast(value, ty) = &mut part.kind
             && ty.built_in_name() == Some("regclass")
             && let Kind::Literal(Literal::String(text)) = &mut value.kind

@@ -39,7 +39,7 @@ pub(super) async fn add(
         }
         let mut ids = Ids::take(session, 1).await?;
         let context = DdlContext::of(session);
-        let check = TableBuilder::of(&context, &table, &mut ids).check(&table, draft)?;
+        let check = TableBuilder::of(&context, &table, &mut ids).check(&table, &[], draft)?;
         refuse_no_inherit(&table, &check)?;
         redefine(session, oid, |table, _| {
             table.checks.push(check.clone());
