@@ -1,8 +1,8 @@
 //! Drops the temporary objects that sessions have left behind, as in a crash.
 //!
 //! An internal session takes over each such schema and ends as its owner would have, so the
-//! dependents go too. A coordinator does this for its own sessions, also those of an earlier run,
-//! and the caretaker does it for the coordinators that stay away.
+//! dependents go too. A coordinator does this for its own sessions, and the caretaker does it for
+//! the coordinators that stay away. A restarted coordinator has a new name, so it counts as one.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use catalog::objects::Schema;
 use common::error::Report;
+use common::sqlstate::SqlState;
 use rpc::beat::beat;
 use tokio_util::sync::CancellationToken;
 
@@ -21,6 +22,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// A coordinator has so many looks to come back after the catalog has forgotten it, which makes a
 /// minute of silence. A count does not grow while this process stands still.
 const ABSENT_LOOKS_MAX: u32 = 50;
+/// One attempt to empty a schema may take so long.
+const ATTEMPT_LIMIT: Duration = Duration::from_secs(300);
 
 /// Runs until it is stopped.
 pub(crate) async fn run(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
@@ -45,7 +48,16 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
             }
             for schema in abandoned {
                 let Some(database) = state.database(schema.database) else { continue };
-                if let Err(error) = empty(&dispatcher, &database.name, &schema.name).await {
+                let done = match empty(&dispatcher, &database.name, &schema.name).await {
+                    Err(error) if is_final(&error) => {
+                        tracing::warn!(%error, "dropping temporary objects without their dependents");
+                        let now = coordinator.state();
+                        let changes = now.abandoned(|owner| Some(owner) != schema.owner.as_ref());
+                        coordinator.propose(now.version(), &changes).await.map(drop)
+                    }
+                    done => done,
+                };
+                if let Err(error) = done {
                     tracing::warn!(%error, "temporary objects could not be dropped yet");
                 }
             }
@@ -54,12 +66,19 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
     stop.run_until_cancelled(rounds).await;
 }
 
+/// Whether a dependent refuses to be dropped, so that another attempt would fail too.
+fn is_final(error: &Report) -> bool {
+    [SqlState::FEATURE_NOT_SUPPORTED, SqlState::UNIQUE_VIOLATION].contains(&error.sqlstate)
+}
+
 async fn empty(dispatcher: &Arc<Dispatcher>, database: &str, schema: &str) -> Result<(), Report> {
     let (own, mut session) = OwnSession::open(dispatcher, database, "partita cleanup").await?;
     session.temporary_schema = Some(schema.into());
     let work = async {
-        Box::pin(session.drop_temporary_objects()).await;
-        Ok(())
+        let dropping = Box::pin(ddl::discard_temporary(&mut session));
+        tokio::time::timeout(ATTEMPT_LIMIT, dropping).await.unwrap_or_else(|_| {
+            Err(Report::new(SqlState::QUERY_CANCELED, "the attempt has taken too long"))
+        })
     };
     let done = own.run(work).await;
     session.rollback().await;

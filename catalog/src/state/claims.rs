@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::composites::relation_of_row_type;
-use common::ids::Oid;
+use common::ids::{FIRST_USER_OID, Oid};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use rpc::locks::LockMode;
@@ -280,10 +280,33 @@ impl<'a> Step<'a> {
             let ((Some(cast), None) | (None, Some(cast))) = (changed.old, changed.new) else {
                 continue;
             };
-            for ty in [cast.from.scalar.oid(), cast.to.scalar.oid()] {
-                self.object(relation_of_row_type(ty).unwrap_or(ty), REDEFINES);
+            let types = [cast.from, cast.to].map(|ty| ty.scalar.oid());
+            let types = types.map(|ty| relation_of_row_type(ty).unwrap_or(ty));
+            types.iter().for_each(|ty| self.object(*ty, REDEFINES));
+            // Nobody claims a built-in type, and any definition may use one.
+            if types.iter().all(|ty| *ty < FIRST_USER_OID) {
+                self.all_definitions(cast.database);
             }
         }
+    }
+
+    /// Conflicts with each change that adds or replaces a definition in a database.
+    fn all_definitions(&mut self, database: Oid) {
+        let public = self.public;
+        let is_in =
+            |schema: Oid| public.schemas.get(&schema).is_some_and(|it| it.database == database);
+        self.object(database, DROPS);
+        for schema in public.schemas.values().filter(|it| it.database == database) {
+            self.object(schema.oid, DROPS);
+        }
+        macro_rules! objects {
+            ($($field:ident),*) => {$(
+                for object in public.$field.values().filter(|it| is_in(it.schema)) {
+                    self.object(object.oid, REDEFINES);
+                }
+            )*};
+        }
+        objects!(tables, views, types, routines);
     }
 
     fn sequences(&mut self) {

@@ -1,8 +1,8 @@
 //! Temporary objects: those in a schema that belongs to one session.
 //!
 //! They are ordinary objects of the catalog, so that workers know nothing of them. They go when the
-//! session ends; when its coordinator is not there to see that, its next life does it, or another
-//! coordinator after some time. The catalog, which does not know their dependents, drops what those
+//! session ends. When its coordinator is not there to see that, another coordinator drops them
+//! after some time. The catalog, which does not know their dependents, drops what the coordinators
 //! have left.
 
 use common::ids::Oid;

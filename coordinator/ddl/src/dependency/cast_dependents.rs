@@ -128,9 +128,9 @@ impl ChangedCast {
         lost.drop_users(session, &context, cascade).await
     }
 
-    /// A dump may list a definition before the cast that it uses, but lists indexes after all
-    /// casts. So a restore passes `only_indexes`.
-    fn refuse_users(&self, context: &DdlContext, only_indexes: bool) -> Result<(), Report> {
+    /// A dump may list a domain or a routine before the cast that it uses, so these do not count
+    /// in a restore.
+    fn refuse_users(&self, context: &DdlContext, is_restore: bool) -> Result<(), Report> {
         let state = &context.state;
         let search = Search::new(context, !self.is_new);
         let uses = |stored: &Stored| self.affects(stored, &search);
@@ -143,12 +143,12 @@ impl ChangedCast {
         search!(state.tables().flat_map(|it| state.indexes_of(it)), |it| described(
             context, it.oid
         ));
-        if !only_indexes {
-            search!(state.tables(), |it| described(context, it.oid));
-            search!(state.views(), |it| described(context, it.oid));
+        search!(state.tables(), |it| described(context, it.oid));
+        search!(state.views(), |it| described(context, it.oid));
+        search!(state.policies(), |it| describe_policy(context, it));
+        search!(state.rules(), |it| describe_rule(context, it));
+        if !is_restore {
             search!(state.all_user_types(), |it| described(context, it.oid));
-            search!(state.policies(), |it| describe_policy(context, it));
-            search!(state.rules(), |it| describe_rule(context, it));
             let routines = state.routines().filter(|it| definitions_of(it).any(uses));
             found.extend(routines.map(|it| described(context, it.oid)));
         }

@@ -36,6 +36,12 @@ pub(super) fn drop_plain_column(
             "DROP … CASCADE of a type that a primary key's column has",
         ));
     }
+    if let Some(key) = &table.partition_key
+        && (key.columns.contains(&number)
+            || key.expressions.iter().any(|it| reads(&it.definition, table, number)))
+    {
+        return Err(Report::unsupported("DROP … CASCADE to a column of a partition key"));
+    }
     Ok(without_column(table, number, context))
 }
 

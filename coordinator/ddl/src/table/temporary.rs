@@ -11,6 +11,7 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::temporary_tables::tables_of_commit;
 
+use crate::change::consequences::Consequences;
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::transaction::end_alone;
@@ -90,8 +91,9 @@ async fn empty(session: &mut SessionState, schema: &str) -> Result<(), Report> {
             return Ok(());
         }
         session.begin_schema_changes().await?;
+        let consequences = Consequences::begin(session);
         if propose(session, context.state.version(), &changes).await?.is_some() {
-            return Ok(());
+            return Box::pin(consequences.carry_out(session, true)).await;
         }
     }
     Err(too_many_attempts())
