@@ -314,8 +314,7 @@ fn prepare(
                 .iter()
                 .map(|statement| statement.text().to_owned())
                 .collect::<Vec<_>>();
-            let positions = inputs(&routine).map(|(at, _)| at);
-            let (program, statements) = plpgsql::sql_body(texts, &signature, positions)?;
+            let (program, statements) = plpgsql::sql_body(texts, &signature, numbered(&routine))?;
             (program, Some(statements))
         }
         _ => (plpgsql::parse(&routine.body, &signature)?, None),
@@ -356,6 +355,13 @@ fn prepare(
         argument_domains,
         result_domains,
     })
+}
+
+/// Returns the positions of the arguments that `$1` and the like name in SQL. Only a stored tree
+/// also numbers the OUT arguments of a procedure.
+fn numbered(routine: &Routine) -> impl Iterator<Item = usize> {
+    let is_tree = !routine.resolved.is_empty();
+    inputs(routine).filter(move |(_, it)| is_tree || it.mode.is_input()).map(|(at, _)| at)
 }
 
 /// The statements of a body in RETURN or BEGIN ATOMIC form; none for any other.

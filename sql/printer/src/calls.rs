@@ -73,7 +73,7 @@ impl Printer<'_> {
     pub(crate) fn key(&self, value: &Expr, level: Level<'_>) -> String {
         // An output column would hide the name of an argument.
         if let Kind::Argument(at) = value.kind {
-            return format!("${}", at + 1);
+            return self.argument_number(at);
         }
         let Written { text, form } = self.expression(value, level);
         let is_number = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');

@@ -102,8 +102,14 @@ impl Printer<'_> {
         match named {
             Some((_, name)) if level.taken.is_empty() => quote_ident(name),
             Some((routine, name)) => format!("{}.{}", quote_ident(routine), quote_ident(name)),
-            None => format!("${}", at + 1),
+            None => self.argument_number(at),
         }
+    }
+
+    /// Writes an argument as `$n`, which does not count the OUT arguments of a procedure.
+    pub(crate) fn argument_number(&self, at: usize) -> String {
+        let earlier = self.routine.iter().flat_map(|it| it.parameters.iter().take(at));
+        format!("${}", at + 1 - earlier.filter(|it| !it.is_input).count())
     }
 
     /// An expression in which a constant without a type is shown as a text.

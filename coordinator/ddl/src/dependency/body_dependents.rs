@@ -138,7 +138,7 @@ impl Catalog {
 
     /// The trees of a body as SQL that means the same under every search path.
     fn text(&self, routine: &Routine) -> Option<String> {
-        standard_body::printed(&routine.resolved, &self.view, &self.neutral.settings)
+        standard_body::printed(routine.oid, &routine.resolved, &self.view, &self.neutral.settings)
     }
 
     /// The columns that a body reads or assigns, as relation and attnum.

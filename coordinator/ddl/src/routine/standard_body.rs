@@ -54,21 +54,24 @@ fn for_any_path(session: &SessionState, routine: &Routine, resolved: &[Stored]) 
         return None;
     }
     // The schema of temporary objects has another name in each session.
-    let body = printed(resolved, &view, &neutral.settings).filter(|it| !it.contains("pg_temp"))?;
+    let body = printed(routine.oid, resolved, &view, &neutral.settings)
+        .filter(|it| !it.contains("pg_temp"))?;
     (trees(routine.oid, &body, &view, &neutral)? == resolved).then_some(body)
 }
 
 /// The trees of a body as SQL.
 pub(crate) fn printed(
+    routine: Oid,
     resolved: &[Stored],
     view: &SchemaView,
     settings: &SessionSettings,
 ) -> Option<String> {
+    let routine = settings.routines.by_oid(routine)?;
     let mut texts = Vec::new();
     for stored in resolved {
         let info = query_info(&ViewQuery { definition: stored.clone(), uses: Vec::new() });
         let query = binder::bind_view(&info, view, settings).ok()?.intact().ok()?;
-        texts.push(Printer::new(view, settings, false).view(&query, &[]));
+        texts.push(Printer::new(view, settings, false).body_statement(&query, routine));
     }
     Some(texts.join("\n"))
 }

@@ -67,7 +67,12 @@ impl Binder<'_> {
         let (routine, types) = self.arguments?;
         let find = |parts: &[Ident]| {
             let (Ident { name, .. }, fields) = parts.split_first()?;
-            let numbered = || name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1);
+            let numbered = || {
+                let earlier = name.strip_prefix('$')?.parse::<usize>().ok()?.checked_sub(1)?;
+                (0..routine.parameters.len())
+                    .filter(|at| routine.parameters[*at].is_input)
+                    .nth(earlier)
+            };
             let named = routine.parameters.iter().position(|it| it.name.as_ref() == Some(name));
             let at = named.or_else(numbered)?;
             let mut value = Expr::new(Kind::Argument(at), *types.get(at)?);
