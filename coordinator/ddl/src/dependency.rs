@@ -5,7 +5,8 @@
 //! keys, routines, casts and types. `constant_dependents` has the definitions that only name an
 //! object, `body_dependents` the routines whose bodies use one, and `field_dependents` the
 //! constants that depend on the type of a field. `remaining_callers` removes the calls that a
-//! statement has left without their function.
+//! statement has left without their function, and `remaining_parts` what it has left without its
+//! type, column or key.
 
 pub(crate) mod body_dependents;
 pub(crate) mod cast_dependents;
@@ -16,5 +17,6 @@ pub(crate) mod field_dependents;
 pub(crate) mod key_dependents;
 pub(crate) mod relation_dependents;
 pub(crate) mod remaining_callers;
+pub(crate) mod remaining_parts;
 pub(crate) mod routine_dependents;
 pub(crate) mod type_dependents;

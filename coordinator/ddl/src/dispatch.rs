@@ -175,10 +175,13 @@ async fn execute_in_transaction(
 fn cascades(tree: &Statement) -> bool {
     match tree {
         Statement::Drop(statement) => statement.cascade,
-        Statement::AlterTable(alter) => alter
-            .actions
-            .iter()
-            .any(|it| matches!(it, TableAction::DropColumn { cascade: true, .. })),
+        Statement::AlterTable(alter) => alter.actions.iter().any(|it| {
+            matches!(
+                it,
+                TableAction::DropColumn { cascade: true, .. }
+                    | TableAction::DropConstraint { cascade: true, .. }
+            )
+        }),
         Statement::Type(statement) => match &statement.action {
             TypeAction::AlterAttributes(all) => all.iter().any(|(_, cascade)| *cascade),
             _ => false,

@@ -6,6 +6,7 @@
 //!   its storage key, or in the key of one of its indexes, has gained or lost one. Rows are not
 //!   moved between declarative partitions, so a hash key changes only while there are none.
 //! - No definition calls a dropped function or operator ([`remaining_callers`]).
+//! - Nothing needs a dropped type, column or key ([`remaining_parts`]).
 //! - No definition changes its meaning with a new or dropped cast ([`cast_dependents`]).
 //! - A routine follows what its body uses ([`body_dependents`]).
 
@@ -26,7 +27,7 @@ use schema::schema_view::SchemaView;
 
 use crate::change::transaction::NewestRows;
 use crate::definition::table_builder::compare_bytes;
-use crate::dependency::{body_dependents, cast_dependents, remaining_callers};
+use crate::dependency::{body_dependents, cast_dependents, remaining_callers, remaining_parts};
 use crate::lookup::context::DdlContext;
 use crate::sequence;
 use crate::table::partition_bounds::refuse_other_hash;
@@ -58,19 +59,18 @@ impl Consequences {
         cascade: bool,
     ) -> Result<(), Report> {
         let mut followed = self.changes;
-        // A further round takes place only if the last one has dropped something that is called.
+        // A further round takes place only if the last one has dropped something.
         while let Some(own) = session.schema_changes.as_ref().filter(|own| own.len() > followed) {
             let changes = own.since(followed);
-            let drops_callee = |it: &Change| {
-                matches!(it, Change::DropRoutine(_) | Change::DropOperator(_) | Change::DropCast(_))
-            };
-            if followed > self.changes && !changes.iter().any(drops_callee) {
+            let only_renames = changes.iter().all(|it| matches!(it, Change::PutRoutine(_)));
+            if followed > self.changes && only_renames {
                 break;
             }
             followed = own.len();
             let before =
                 DdlContext { state: Arc::clone(self.view.state()), ..DdlContext::of(session) };
             remaining_callers::follow(session, &before, &changes, cascade).await?;
+            remaining_parts::follow(session, &before, &changes, cascade).await?;
             cast_dependents::follow(session, &before, &changes, cascade).await?;
             body_dependents::follow(session, &self.view, cascade).await?;
         }

@@ -122,9 +122,12 @@ impl Removals {
     ) -> Result<(), Report> {
         callers.sort_by_key(|(oid, ..)| *oid);
         for (oid, name, caller) in callers {
-            let is_known =
-                |lines: &[(String, String)]| lines.iter().any(|(known, _)| *known == name);
-            if self.spared.contains(&oid) || self.found.iter().any(|(_, lines)| is_known(lines)) {
+            // The constraints of two domains, or the indexes of two schemas, may have one name.
+            let is_named_alike = matches!(caller, Caller::TypeCheck(..) | Caller::Index(_));
+            let is_known = |(known, lines): &(Oid, Vec<(String, String)>)| {
+                (!is_named_alike || *known == oid) && lines.iter().any(|(line, _)| *line == name)
+            };
+            if self.spared.contains(&oid) || self.found.iter().any(is_known) {
                 continue;
             }
             let mut lines = vec![(name, on.to_owned())];
@@ -315,7 +318,7 @@ pub(crate) fn users(
 }
 
 /// Returns the views, policies and rules that read a column.
-fn readers(context: &DdlContext, table: &Table, attnum: i16) -> Found {
+pub(super) fn readers(context: &DdlContext, table: &Table, attnum: i16) -> Found {
     let mut found = Vec::new();
     for rule in rules_using(&context.state, table.oid, Some(attnum)) {
         found.push((rule.oid, describe_rule(context, &rule), Caller::Rule(rule.oid)));

@@ -77,7 +77,10 @@ async fn run_actions(session: &mut SessionState) -> Result<(), Report> {
 pub async fn discard(session: &mut SessionState) -> Result<(), Report> {
     let Some(name) = session.temporary_schema.clone() else { return Ok(()) };
     let is_alone = session.open_block(true);
+    let notices = session.notices.len();
     let done = Box::pin(empty(session, &name)).await;
+    // PostgreSQL does not report these dependents.
+    session.notices.truncate(notices);
     let done = done.map(|()| StatementResult::Command(String::new()));
     end_alone(session, is_alone, done).await.map(drop)
 }
