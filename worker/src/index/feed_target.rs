@@ -11,14 +11,15 @@
 //!
 //! A source that has let go of its log rebuilds: it sends all its entries as of one snapshot, and
 //! this worker then removes the source's older entries. The changes between the old watermark and
-//! that snapshot never arrive, so the index is not fresh for any timestamp in this [`Gap`].
+//! that snapshot never arrive, so the index is not fresh for any timestamp in this [`Gap`]. The
+//! same holds before the snapshot of the first build, if the index is in use by then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::objects::Index;
+use catalog::objects::{Index, IndexState};
 use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId, ShardId, Timestamp};
 use futures::FutureExt;
@@ -40,6 +41,8 @@ const MARKS_SHARD: ShardId = ShardId(0);
 pub(crate) const SOURCE_SHARD: ShardId = ShardId(0);
 /// The longest wait for freshness that a caller may ask for.
 const FRESH_WAIT_MAX: Duration = Duration::from_secs(60);
+/// A reader that accepts entries of any age asks for this timestamp.
+const ANY_AGE: Timestamp = Timestamp(Timestamp::MIN.0 + 1);
 
 const MARK_PREFIX: &[u8] = b"index_mark/";
 const GAP_PREFIX: &[u8] = b"index_gap/";
@@ -107,23 +110,21 @@ impl Core {
         let mut frame = self.entries_frame(&state, &index, request)?;
         if ends_rebuild {
             self.remove_older_entries(&state, &index, source.0, up_to).await?;
-            // Before its first watermark the index was not in use.
-            if mark.watermark > Timestamp::MIN {
-                let from = if self.engine.oldest_snapshot() < mark.gap.to {
-                    mark.gap.from
-                } else {
-                    mark.watermark
-                };
-                mark.gap = Gap { from, to: up_to };
-            }
         }
-        if ends_rebuild || !frame.is_empty() {
-            frame.extend(mark_records(
-                index.storage,
-                source,
-                up_to,
-                ends_rebuild.then_some(mark.gap),
-            ));
+        let gap = if ends_rebuild {
+            let extends = self.engine.oldest_snapshot() < mark.gap.to;
+            Some(Gap { from: if extends { mark.gap.from } else { mark.watermark }, to: up_to })
+        } else {
+            // A rewrite or a transaction puts an index into use before its feeds have built it.
+            let is_late = mark.watermark == Timestamp::MIN
+                && up_to > Timestamp::MIN
+                && index.state == IndexState::Ready
+                && self.sources(&state, &index).contains(&source);
+            is_late.then_some(Gap { from: ANY_AGE, to: up_to })
+        };
+        mark.gap = gap.unwrap_or(mark.gap);
+        if gap.is_some() || !frame.is_empty() {
+            frame.extend(mark_records(index.storage, source, up_to, gap));
             // A seal waits for the frame even if this call is dropped, and for the watermark in
             // memory too.
             self.pipeline

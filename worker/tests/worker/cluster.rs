@@ -311,6 +311,17 @@ impl Cluster {
         unique: bool,
         maintenance: Option<Maintenance>,
     ) -> Index {
+        self.index_in(IndexState::Building, table, unique, maintenance).await
+    }
+
+    /// Creates the index of [`Self::index`] in a given state.
+    pub(crate) async fn index_in(
+        &self,
+        state: IndexState,
+        table: &TestTable,
+        unique: bool,
+        maintenance: Option<Maintenance>,
+    ) -> Index {
         let (oid, storage) = (Oid(self.id().await), RelationId(self.id().await));
         let key = KeySchema {
             columns: vec![KeyColumn::ascending(Scalar::Int4.into())],
@@ -339,7 +350,7 @@ impl Cluster {
                 partitioning,
                 maintenance,
             }),
-            state: IndexState::Building,
+            state,
             options: Vec::new(),
             predicate: None,
             nulls_not_distinct: false,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::objects::{Index, Maintenance, PartitionMap};
+use catalog::objects::{Index, IndexState, Maintenance, PartitionMap};
 use catalog::state::changes::Change;
 use common::datum::Datum;
 use common::ids::{GroupId, Oid, RelationId, ShardId, Timestamp};
@@ -386,4 +386,23 @@ async fn the_feed_of_another_key_space_moves_no_watermark() {
     };
     assert!(worker.index_feed(request).await.is_err());
     assert!(!worker.index_fresh(cluster.version(), index.oid, old, at, 0).await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_index_in_use_serves_no_snapshot_from_before_its_build() {
+    let cluster = Cluster::start(1).await;
+    let table = cluster.table(1).await;
+    cluster.insert(&table, 1, Some(1)).await;
+    let before = cluster.now().await;
+    cluster.put(&table, 1, None, Precondition::None).await;
+    let index = cluster.index_in(IndexState::Ready, &table, false, Some(Maintenance::Async)).await;
+    let (worker, partition) = cluster.route(&table, 1);
+    let is_fresh = async |at| {
+        worker.index_fresh(cluster.version(), index.oid, index.storage, at, 2_000).await.unwrap()
+    };
+    until(async || is_fresh(cluster.now().await).await).await;
+    let is_served = is_fresh(before).await;
+    let context = cluster.context(ReadAt::Snapshot(before), None);
+    let request = GetRequest { context, relation: table.storage, partition, keys: Vec::new() };
+    assert!(!is_served || worker.get(request).await.is_err(), "the index lacks a visible row");
 }

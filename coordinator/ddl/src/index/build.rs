@@ -435,15 +435,21 @@ async fn async_entries(
     state: &CatalogState,
     index: &Index,
 ) -> Result<(), Report> {
-    let now = session.coordinator.timestamp().await?;
+    let mut now = session.coordinator.timestamp().await?;
     for group in owners(state, [index.storage]) {
         let mut attempts = 0;
+        let mut asked = tokio::time::Instant::now();
         while !session
             .coordinator
             .leader(group)?
             .index_fresh(state.version(), index.oid, index.storage, now, FRESH_WAIT_MS)
             .await?
         {
+            // An early refusal means that the feed has built the index from a later snapshot.
+            if asked.elapsed().as_millis() < u128::from(FRESH_WAIT_MS) {
+                now = session.coordinator.timestamp().await?;
+            }
+            asked = tokio::time::Instant::now();
             attempts += 1;
             if attempts >= FRESH_ATTEMPTS {
                 return Err(Report::new(

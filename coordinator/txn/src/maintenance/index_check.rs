@@ -28,6 +28,8 @@ const FAULTS_MAX: usize = 1_000;
 const ATTEMPTS_MAX: u32 = 10;
 /// How long an asynchronous index may take to reach a snapshot.
 const FRESH_WAIT_MS: u32 = 30_000;
+/// So many snapshots are tried within that time.
+const SNAPSHOTS_MAX: usize = 5;
 /// The background check reads at most so many bytes a second, and pauses at least so long after
 /// each piece.
 const BACKGROUND_RATE: f64 = 2e6;
@@ -149,25 +151,29 @@ impl Coordinator {
         state: &CatalogState,
         index: &Index,
     ) -> Result<Arc<Snapshot>, Report> {
-        let snapshot = self.snapshots.keep(self.timestamp().await?);
-        for group in owners(state, index.is_asynchronous().then_some(index.storage)) {
-            if !self
-                .leader(group)?
-                .index_fresh(
-                    state.version(),
-                    index.oid,
-                    index.storage,
-                    snapshot.at(),
-                    FRESH_WAIT_MS,
-                )
-                .await?
-            {
-                let message = format!("index \"{}\" has not caught up with its table", index.name);
-                return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                    .with_hint("See partita.index_lag."));
+        let begun = Instant::now();
+        // An index that is built from a later snapshot never serves this one, so it gets another.
+        for _ in 0..SNAPSHOTS_MAX {
+            let snapshot = self.snapshots.keep(self.timestamp().await?);
+            let mut is_fresh = true;
+            for group in owners(state, index.is_asynchronous().then_some(index.storage)) {
+                let at = snapshot.at();
+                is_fresh = is_fresh
+                    && self
+                        .leader(group)?
+                        .index_fresh(state.version(), index.oid, index.storage, at, FRESH_WAIT_MS)
+                        .await?;
+            }
+            if is_fresh {
+                return Ok(snapshot);
+            }
+            if begun.elapsed().as_millis() >= u128::from(FRESH_WAIT_MS) {
+                break;
             }
         }
-        Ok(snapshot)
+        let message = format!("index \"{}\" has not caught up with its table", index.name);
+        Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("See partita.index_lag."))
     }
 
     async fn record_result(
