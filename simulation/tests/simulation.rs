@@ -59,6 +59,8 @@ fn a_switch_without_a_seal_is_found() {
 fn the_stream_and_views_follow_among_the_faults() {
     passes("--seeds 1000 --seconds 10 --climate streams");
     passes("--seeds 1000 --seconds 10 --climate streams --cluster replicated");
+    // The sync fails that starts a capture, and the group restarts.
+    passes("--from 15 --seeds 1 --climate streams");
     // A follower trims its log just after a capture begins, and later leads.
     passes("--from 2011 --seeds 1 --climate streams --cluster replicated");
     // A former leader does so.

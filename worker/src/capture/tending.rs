@@ -161,6 +161,11 @@ impl Core {
 
     async fn leave_stream(&self, state: &CatalogState) -> Result<()> {
         let Some(joined) = state.stream_joined(self.id) else { return Ok(()) };
+        // A start that has failed may be in the log all the same. The capture then runs after a
+        // restart without joining again.
+        if self.capture.held_log().is_some() {
+            return Ok(());
+        }
         // A later leader may have joined.
         self.pipeline.confirm().await?;
         self.propose_stream(StreamChange::Leave(self.id, joined)).await.map(drop)
