@@ -272,13 +272,14 @@ fn a_table_follows_its_tenant_where_its_own_key_is_no_better() {
          CREATE INDEX ON events (team);
          INSERT INTO teams SELECT g, 0 FROM generate_series(0, 149) g",
     );
+    // The two keys are close, so the pause keeps to a rate at which every transaction is sampled.
     for n in 0..150 {
         let (id, reads) = (1_000 + n, format!("SELECT n FROM notes WHERE team = {n};").repeat(20));
         run(
             &mut client,
             &format!(
                 "UPDATE teams SET n = n + 1 WHERE id = {n}; INSERT INTO notes VALUES ({n}, 1);
-                 {reads} INSERT INTO events VALUES ({id}, {n})"
+                 {reads} INSERT INTO events VALUES ({id}, {n}); SELECT pg_sleep(0.03)"
             ),
         );
         if n % 10 == 0 {
