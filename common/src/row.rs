@@ -25,6 +25,9 @@
 //! A row may have fewer columns than its table: columns that were added later and are missing here
 //! read as the table's "missing value" for them, which the caller supplies.
 //!
+//! Readers ignore bytes after the last column. A row that has taken another row's key in one commit
+//! has a mark of six bytes there (`query::replacement`).
+//!
 //! A *stamped* row has the format version 2, and ends with its `xmin` in 4 bytes, little-endian.
 //! Other rows derive `xmin` from the timestamp of their commit, which a RETURNING list cannot know
 //! yet.
