@@ -321,6 +321,13 @@ pub(crate) fn built_in(oid: Oid) -> Option<SqlType> {
     TYPES.get(&oid.0).copied()
 }
 
+/// Returns the type `stored` of a row's column in the version that the row's `attribute` has. The
+/// bytes give only an oid, whose newest version may be uncommitted or rolled back.
+pub fn as_declared(stored: SqlType, attribute: Option<&Attribute>) -> SqlType {
+    let declared = attribute.map(|it| it.ty.scalar).filter(|it| *it == stored.scalar);
+    SqlType { scalar: declared.unwrap_or(stored.scalar), ..stored }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

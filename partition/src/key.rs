@@ -343,7 +343,11 @@ fn encode_record(ty: SqlType, record: &[u8], out: &mut Vec<u8>) -> Result<(), Ke
         // order.
         columns.resize(definition.attributes.len(), (Scalar::Bool.into(), Datum::Null));
         let mut attributes = definition.attributes.iter();
-        columns.retain(|_| attributes.next().is_some_and(|attribute| !attribute.dropped));
+        columns.retain_mut(|(ty, _)| {
+            let attribute = attributes.next();
+            *ty = composites::as_declared(*ty, attribute);
+            attribute.is_some_and(|attribute| !attribute.dropped)
+        });
     }
     for (ty, value) in columns {
         KeyColumn::ascending(ty).encode(&value, out)?;

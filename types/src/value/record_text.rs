@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use common::collations::Collation;
-use common::composites::{RecordReader, RowDefinition, decode_record, encode_record};
+use common::composites::{
+    Attribute, RecordReader, RowDefinition, as_declared, decode_record, encode_record,
+};
 use common::datum::Datum;
 use common::row::Field;
 use common::sqlstate::SqlState;
@@ -25,14 +27,29 @@ fn each_column(bytes: &[u8], ty: SqlType, mut put: impl FnMut(usize, SqlType, &F
     for (at, ty) in types.into_iter().enumerate() {
         let Ok(Some(field)) = columns.next_field(ty) else { return };
         if !attributes.get(at).is_some_and(|attribute| attribute.dropped) {
-            stack::guarded(|| put(shown, ty, &field));
+            stack::guarded(|| {
+                put(
+                    shown,
+                    attributes.get(at).map_or(ty, |it| column_type(ty, it).without_alias()),
+                    &field,
+                )
+            });
             shown += 1;
         }
     }
-    for attribute in attributes.iter().skip(count).filter(|attribute| !attribute.dropped) {
+    let can_grow = ty.row_definition().is_some_and(|row| !row.is_anonymous());
+    for attribute in attributes.iter().skip(count).filter(|it| can_grow && !it.dropped) {
         put(shown, attribute.ty, &Field::Null);
         shown += 1;
     }
+}
+
+/// Returns the type of a column that a row's bytes call `stored`. An anonymous row in a row knows
+/// its names and collations by its definition alone. A row of another type keeps that type, which
+/// says what columns it has dropped.
+fn column_type(stored: SqlType, attribute: &Attribute) -> SqlType {
+    let is_declared = stored.scalar.is_row() && stored.oid() == attribute.ty.without_alias().oid();
+    if is_declared { attribute.ty } else { as_declared(stored, Some(attribute)) }
 }
 
 /// Appends the text of a row.
@@ -117,14 +134,10 @@ pub fn named_columns<'d>(
     definition: &'d RowDefinition,
 ) -> Result<Vec<(&'d str, SqlType, Datum)>, ValueError> {
     let mut found: Vec<Option<(SqlType, Datum)>> = columns(bytes)?.into_iter().map(Some).collect();
-    let value = |(at, attribute): (usize, &'d common::composites::Attribute)| {
+    let value = |(at, attribute): (usize, &'d Attribute)| {
         let (ty, value) =
             found.get_mut(at).and_then(Option::take).unwrap_or((attribute.ty, Datum::Null));
-        // An anonymous row in a row knows its names and collations by its definition alone. A row
-        // of another type keeps that type, which says what columns it has dropped.
-        let is_declared = ty.scalar.is_row() && ty.oid() == attribute.ty.without_alias().oid();
-        let ty = if is_declared { attribute.ty } else { ty };
-        (attribute.name.as_str(), ty, value)
+        (attribute.name.as_str(), column_type(ty, attribute), value)
     };
     Ok(definition.visible().map(value).collect())
 }
