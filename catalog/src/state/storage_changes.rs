@@ -42,12 +42,17 @@ pub(super) fn note_replaced(old: &Contents, next: &mut Contents) {
 /// The previous key space, if its rows can be read by the table's new definition.
 fn origin(old: &Contents, next: &Contents, before: &Table, now: &Table) -> Option<Arc<Origin>> {
     let is_temporary = next.schemas.get(&now.schema).is_some_and(|schema| schema.owner.is_some());
-    let map = old.maps.get(&before.storage)?;
+    let mut map = PartitionMap::clone(old.maps.get(&before.storage)?);
+    // The same commit may have raised the epochs, as for an index, before it dropped the key space.
+    let last = next.dropped.get(&before.storage).and_then(|dropped| dropped.epoch);
+    while map.partitions.iter().map(|it| it.epoch).max().is_some_and(|own| Some(own) < last) {
+        map.raise_epochs();
+    }
     (before.columns == now.columns && !is_temporary).then(|| {
         Arc::new(Origin {
             complete_from: next.made_at,
             partitioning: before.partitioning.clone(),
-            map: PartitionMap::clone(map),
+            map,
         })
     })
 }

@@ -176,7 +176,9 @@ fn a_deadlock_with_an_online_change_is_found_on_one_process() {
 
 fn snapshots_survive(addresses: &[Address]) {
     let in_block = format!("BEGIN; {NEW_KEY}; COMMIT");
-    let cases: [(&[&str], bool); 7] = [
+    let after_index = format!("BEGIN; CREATE INDEX ON t (shop); {NEW_KEY}; COMMIT");
+    let cases: [(&[&str], bool); 8] = [
+        (&[after_index.as_str()], true),
         (&["TRUNCATE t"], true),
         (&[in_block.as_str()], true),
         (&[in_block.as_str(), "TRUNCATE t", "INSERT INTO t VALUES (1, 1, 70)"], true),
