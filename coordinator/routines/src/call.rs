@@ -290,8 +290,7 @@ fn prepare(
     invocation: &Invocation,
 ) -> Result<Ready, Report> {
     let (types, result) = (&invocation.types, invocation.result);
-    let names: Vec<Option<String>> =
-        routine.arguments.iter().map(|argument| argument.name.clone()).collect();
+    let names = argument_names(&routine);
     let returns = if routine.kind == RoutineKind::Procedure {
         Returns::Procedure
     } else if routine.outputs().next().is_some() {
@@ -355,6 +354,12 @@ fn prepare(
         argument_domains,
         result_domains,
     })
+}
+
+/// Returns the names by which a body knows the arguments. A body in SQL knows only the inputs.
+fn argument_names(routine: &Routine) -> Vec<Option<String>> {
+    let is_known = |it: &RoutineArgument| it.mode.is_input() || routine.language != "sql";
+    routine.arguments.iter().map(|it| it.name.clone().filter(|_| is_known(it))).collect()
 }
 
 /// Returns the positions of the arguments that `$1` and the like name in SQL. Only a stored tree

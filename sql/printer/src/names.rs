@@ -207,11 +207,16 @@ impl Printer<'_> {
 
     /// The same for a built-in one with so many arguments.
     pub(crate) fn built_in_name(&self, name: &str, arguments: usize) -> String {
-        let has_namesake =
-            || !self.settings.routines.named(&self.settings.search_path, None, name).is_empty();
+        let namesakes = self.settings.routines.named(&self.settings.search_path, None, name);
+        // A user's function hides a newer built-in one, and any if it takes a domain.
+        let mut parameters = namesakes.iter().flat_map(|it| &it.parameters);
+        let is_hidden = !namesakes.is_empty() && resolve::is_newer(name, arguments)
+            || extensions_needed(name).next().is_none()
+                && parameters
+                    .any(|it| matches!(it.ty, RoutineType::Value(ty) if ty.alias_oid().is_some()));
         match name {
             _ if is_choice(name) => name.to_ascii_uppercase(),
-            _ if resolve::is_newer(name, arguments) && has_namesake() => {
+            _ if is_hidden => {
                 format!("pg_catalog.{name}")
             }
             _ if name.starts_with("partita.") => name.to_owned(),

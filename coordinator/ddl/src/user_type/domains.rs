@@ -5,6 +5,7 @@ use std::sync::Arc;
 use binder::definitions::to_store;
 use binder::expr::type_name::{NamedType, named_type};
 use catalog::state::changes::Change;
+use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::type_aliases::{AliasDefinition, TypeAlias};
@@ -16,7 +17,7 @@ use executor::session::definer::AsOwner;
 use functions::context::SessionSettings;
 use rpc::worker_api::LockMode;
 use schema::privileges::check_expression;
-use syntax::ast::{Expr, ObjectName, Select, Source, Test, TypeName};
+use syntax::ast::{Expr, Literal, ObjectName, Select, Source, Test, TypeName};
 use syntax::statement::user_type::{DomainChange, VALUE};
 use syntax::table::constraint::{Constraint, ConstraintKind, Key};
 use syntax::table::create::ColumnDefinition;
@@ -70,6 +71,7 @@ pub(crate) async fn create(
             alias: Some(alias),
         };
         apply_constraints(&context, &mut domain, &name, column, &mut ids)?;
+        domain.default = domain.default.take().or_else(|| base_default(session, &domain));
         let ty = UserType {
             oid,
             array_oid,
@@ -200,11 +202,44 @@ pub(crate) async fn alter(
         if let DomainChange::Rename(to) = action {
             rename_type(&context, &mut new, &to.name)?;
         }
-        if propose(session, context.state.version(), &[Change::AlterType(new)]).await?.is_some() {
+        let mut changes = match action {
+            DomainChange::SetDefault(None) if session.view().domain_default(ty.oid).is_none() => {
+                Vec::new()
+            }
+            DomainChange::SetDefault(_) => kept_defaults(session, &context, &ty)?,
+            _ => Vec::new(),
+        };
+        changes.push(Change::AlterType(new));
+        if propose(session, context.state.version(), &changes).await?.is_some() {
             return Ok(StatementResult::Command("ALTER DOMAIN".into()));
         }
     }
     Err(too_many_attempts())
+}
+
+/// Returns the default of the domain that another is made over.
+fn base_default(session: &SessionState, domain: &Domain) -> Option<Stored> {
+    session.view().domain_default(domain.over?)
+}
+
+/// Returns the changes by which the domains over `base` keep their present defaults. A domain that
+/// stores none would follow its base, which the domains of earlier releases rely on.
+fn kept_defaults(
+    session: &SessionState,
+    context: &DdlContext,
+    base: &UserType,
+) -> Result<Vec<Change>, Report> {
+    let mut changes = Vec::new();
+    for ty in context.state.types_mentioning(base.oid) {
+        let mut ty = UserType::clone(ty);
+        let UserTypeKind::Domain(domain) = &mut ty.kind else { continue };
+        if domain.over == Some(base.oid) && domain.default.is_none() {
+            let null = || stored_default(&Literal::Null.into(), &ty.name, domain.base, context);
+            domain.default = Some(base_default(session, domain).map_or_else(null, Ok)?);
+            changes.push(Change::AlterType(ty));
+        }
+    }
+    Ok(changes)
 }
 
 async fn change(
@@ -232,8 +267,8 @@ async fn change(
             domain.not_null = *is_not_null;
         }
         DomainChange::SetDefault(value) => {
-            domain.default = value
-                .as_ref()
+            let null = base_default(session, domain).map(|_| Literal::Null.into());
+            domain.default = (value.as_ref().or(null.as_ref()))
                 .map(|it| stored_default(it, name, domain.base, context))
                 .transpose()?
         }

@@ -28,9 +28,14 @@ impl Binder<'_> {
         ty: SqlType,
         env: &Environment<'_>,
     ) -> Result<Expr> {
-        // DISTINCT sorts the arguments, which have been cast.
-        for key in order_by.iter_mut().filter(|_| written.is_distinct) {
-            if let Some(argument) = call.arguments.iter().find(|it| *it.as_written() == key.value) {
+        // A key that is also an argument is sorted as that has been cast. This matters for
+        // DISTINCT, and for a user's cast, which need not keep the order.
+        let has_casts =
+            written.within_group.is_empty() && self.settings.routines.casts().calls_functions();
+        for key in &mut order_by {
+            if let Some(argument) = call.arguments.iter().find(|it| *it.as_written() == key.value)
+                && (written.is_distinct || has_casts && *argument != key.value)
+            {
                 key.value = self.repeated(argument)?;
             }
         }

@@ -76,7 +76,7 @@ impl Binder<'_> {
         }
         let (cx, types, parts) = (self.cx(), types_of(&call.arguments), name.parts());
         let names: Vec<&str> = call.names.iter().map(String::as_str).collect();
-        let own = self.built_in_candidate(&parts, &types);
+        let own = self.built_in_candidate(routines, &parts, &types);
         match choose(&cx, routines, own, &types, &names, call.is_variadic) {
             Chosen::Routine { routine, positions, spreads } => {
                 let function = UserFunction { oid: routine.oid, positions, spreads };
@@ -152,7 +152,12 @@ impl Binder<'_> {
     }
 
     /// The name of the built-in function that a call with these argument types may refer to.
-    fn built_in_candidate<'n>(&self, parts: &'n [String], types: &[SqlType]) -> Option<&'n str> {
+    fn built_in_candidate<'n>(
+        &self,
+        routines: &[Arc<Routine>],
+        parts: &'n [String],
+        types: &[SqlType],
+    ) -> Option<&'n str> {
         let own = match parts {
             [name] => Some(name.as_str()),
             [schema, name] if super::call::is_of_extension_in(schema, name, self.settings) => {
@@ -171,7 +176,15 @@ impl Binder<'_> {
                 .map(|p| p.ty.clone())
                 .eq(types.iter().map(|ty| RoutineType::Value(ty.without_typmod())))
         };
-        own.filter(|name| {
+        // It does so anywhere in the path if it is declared for the arguments' domains.
+        let takes_domains = |routine: &Arc<Routine>| {
+            takes(routine)
+                && routine.parameters.iter().zip(types).all(|(parameter, given)| {
+                    matches!(parameter.ty, RoutineType::Value(own) if own.oid() == given.oid())
+                })
+        };
+        let has_domain = types.iter().any(|ty| ty.alias_oid().is_some());
+        own.filter(|_| !(has_domain && routines.iter().any(takes_domains))).filter(|name| {
             !resolve::is_newer(name, types.len())
                 && !self.settings.routines.named(before, None, name).iter().any(takes)
         })

@@ -73,7 +73,10 @@ impl Binder<'_> {
                     .filter(|at| routine.parameters[*at].is_input)
                     .nth(earlier)
             };
-            let named = routine.parameters.iter().position(|it| it.name.as_ref() == Some(name));
+            let named = routine
+                .parameters
+                .iter()
+                .position(|it| it.is_input && it.name.as_ref() == Some(name));
             let at = named.or_else(numbered)?;
             let mut value = Expr::new(Kind::Argument(at), *types.get(at)?);
             match fields {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::tasks::stack;
 use common::types::{Scalar, SqlType};
 use syntax::ast::{self, Ident};
 use tree::keywords::SetOperator;
@@ -179,7 +180,9 @@ fn check_queries(with: &ast::With, place: Place) -> Result<()> {
 /// Whether a WITH query is among some joins. A dump has these in parentheses.
 fn reads_directly(item: &ast::FromItem, name: &str) -> bool {
     item.sources().any(|source| match &source.kind {
-        ast::SourceKind::Joined(inner) if source.alias.is_none() => reads_directly(inner, name),
+        ast::SourceKind::Joined(inner) if source.alias.is_none() => {
+            stack::guarded(|| reads_directly(inner, name))
+        }
         _ => named(source, name).is_some(),
     })
 }

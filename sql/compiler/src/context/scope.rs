@@ -49,6 +49,8 @@ pub(crate) struct ScopeTable {
 
     /// The item stands on the side of an outer join that may be missing.
     pub(crate) optional: bool,
+    /// The item is a join, whose row has NULL fields where it is missing, and is not NULL itself.
+    pub(crate) is_join: bool,
 }
 
 impl ScopeTable {

@@ -60,7 +60,7 @@ impl Compiler<'_> {
             (!of.definition().is_anonymous()).then_some(of),
             false,
         );
-        if item.optional {
+        if item.optional && !item.is_join {
             if let Some(marker) = item
                 .primary_key
                 .first()

@@ -70,6 +70,7 @@ impl Compiler<'_> {
                     ScopeTable::of(item, shown.iter().map(column).collect::<Result<_>>()?);
                 let inner = source.scope.tables.iter().flat_map(ScopeTable::rows_to_lock);
                 table.inner_rows = Some(inner.collect());
+                table.is_join = true;
                 return Ok(Source { plan: source.plan, scope: table.into() });
             }
             SourceKind::Functions { calls, with_ordinality } => {
@@ -209,6 +210,7 @@ impl Compiler<'_> {
             }),
 
             inner_rows: None,
+            is_join: false,
             optional: false,
         };
         Ok((plan, table))

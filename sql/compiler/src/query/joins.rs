@@ -152,7 +152,7 @@ impl Compiler<'_> {
                 origin: None,
             });
         }
-        scope.tables.push(ScopeTable::of(item, columns));
+        scope.tables.push(ScopeTable { is_join: true, ..ScopeTable::of(item, columns) });
         Ok(Source { plan, scope })
     }
 

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use common::datum::Datum;
+use common::tasks::stack;
 use common::types::Scalar;
 use datafusion::logical_expr::when;
 use functions::context::CastContext;
@@ -36,7 +37,7 @@ pub(super) fn carrying_added_columns<'t>(cte: &tree::Cte, step: &'t Query) -> Co
 /// The source among some joins that reads a WITH query.
 fn reference_to<'t>(cte: &tree::Cte, item: &'t FromItem) -> Option<&'t tree::Source> {
     item.sources().find_map(|source| match &source.kind {
-        SourceKind::Joined(inner, None) => reference_to(cte, inner),
+        SourceKind::Joined(inner, None) => stack::guarded(|| reference_to(cte, inner)),
         kind => (*kind == SourceKind::Cte(cte.item.id)).then_some(source),
     })
 }
