@@ -16,7 +16,7 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use catalog::backup::state_of;
+use catalog::backup::permanent_state_of;
 use catalog::backup::tenancy::Tenancy;
 use catalog::objects::Table;
 use catalog::state::CatalogState;
@@ -59,7 +59,7 @@ pub async fn export(
     say: &(dyn Fn(String) + Sync),
 ) -> Result<()> {
     let past = Past::open(wanted.location, wanted.until, pace, say).await?;
-    let state = state_of(&past.objects)?;
+    let state = permanent_state_of(&past.objects)?;
     let tenancy =
         Tenancy::of(&state, named(&state, database, wanted.table)?.oid).map_err(refused)?;
     let tables: Vec<_> = tenancy.members.iter().map(|member| state.table(member.oid)).collect();

@@ -161,6 +161,12 @@ pub fn state_of(objects: &[Entry]) -> Result<CatalogState, CatalogError> {
     CatalogState::from_snapshot(&delta(CatalogVersion(0), objects))
 }
 
+/// Returns the state that consists of these objects, without the temporary ones.
+pub fn permanent_state_of(objects: &[Entry]) -> Result<CatalogState, CatalogError> {
+    let state = state_of(objects)?;
+    state.apply(&state.abandoned(|_| false), Timestamp::MIN)
+}
+
 fn delta(from: CatalogVersion, entries: &[Entry]) -> Delta {
     let version = CatalogVersion(from.0 + 1);
     Delta {
@@ -202,13 +208,13 @@ pub fn copied<'a>(
     storages.filter(move |storage| !is_temporary && state.partition_map(*storage).is_some())
 }
 
-/// What is restored of a state: its objects without temporary ones and unfinished indexes, and the
-/// key spaces to fill. `sequence_state` finds where a sequence stood.
+/// What is restored of a state: its objects without unfinished indexes, and the key spaces to
+/// fill. Temporary tables stay empty. `sequence_state` finds where a sequence stood.
 pub fn restored(
     state: &CatalogState,
     sequence_state: impl Fn(Oid) -> Option<SequenceState>,
 ) -> Result<(Vec<Entry>, BTreeSet<RelationId>), CatalogError> {
-    let state = state.apply(&state.abandoned(|_| false), Timestamp::MIN)?;
+    let state = state.apply(&state.temporary_schemas_restored(), Timestamp::MIN)?;
     let mut changes = Vec::new();
     for table in state.tables() {
         let unfinished: Vec<Oid> = state

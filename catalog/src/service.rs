@@ -402,8 +402,9 @@ impl CatalogService {
         let abandoned = |state: &CatalogState| {
             let now = self.clock.monotonic();
             let mut heard = self.coordinators.lock();
-            // Only a coordinator can drop the dependents of objects, so the catalog waits for one.
-            if state.coordinators().next().is_none() {
+            // Only a coordinator can drop the dependents of objects, so the catalog waits for one,
+            // and for the end of a restore.
+            if state.coordinators().next().is_none() || state.restore().is_some() {
                 heard.values_mut().for_each(|at| *at = now);
             }
             // One that was never heard of has as much time from now on.

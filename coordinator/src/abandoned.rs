@@ -1,4 +1,4 @@
-//! Drops the temporary objects that sessions have left behind, as in a crash.
+//! Drops the temporary objects that sessions have left behind, as in a crash or a backup.
 //!
 //! An internal session takes over each such schema and ends as its owner would have, so the
 //! dependents go too. A coordinator does this for its own sessions, and the caretaker does it for
@@ -35,7 +35,9 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
             let (state, before) = (coordinator.state(), std::mem::take(&mut absences));
             let mut abandoned: Vec<&Schema> = Vec::new();
             for (schema, owner) in state.used_temporary_schemas() {
-                let is_gone = if owner.node == coordinator.options.name {
+                let is_gone = if schema.is_restored_temporary() {
+                    state.restore().is_none() && coordinator.is_caretaker()
+                } else if owner.node == coordinator.options.name {
                     !coordinator.is_connected(owner.session)
                 } else if state.coordinators().any(|known| known.name == owner.node) {
                     false
@@ -66,7 +68,8 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
     stop.run_until_cancelled(rounds).await;
 }
 
-/// Whether a dependent refuses to be dropped, so that another attempt would fail too.
+/// Whether a dependent refuses to be dropped, so that another attempt would fail too. An earlier
+/// release has accepted such dependents.
 fn is_final(error: &Report) -> bool {
     [SqlState::FEATURE_NOT_SUPPORTED, SqlState::UNIQUE_VIOLATION].contains(&error.sqlstate)
 }
@@ -75,7 +78,7 @@ async fn empty(dispatcher: &Arc<Dispatcher>, database: &str, schema: &str) -> Re
     let (own, mut session) = OwnSession::open(dispatcher, database, "partita cleanup").await?;
     session.temporary_schema = Some(schema.into());
     let work = async {
-        let dropping = Box::pin(ddl::discard_temporary(&mut session));
+        let dropping = Box::pin(ddl::drop_abandoned_schema(&mut session));
         tokio::time::timeout(ATTEMPT_LIMIT, dropping).await.unwrap_or_else(|_| {
             Err(Report::new(SqlState::QUERY_CANCELED, "the attempt has taken too long"))
         })

@@ -153,6 +153,7 @@ pub(crate) async fn execute(
         session.renew_roles();
         current = Cow::Owned(refreshed(session, &current)?.into_owned());
     }
+    temporary_tables::require_schema(session)?;
     if session.temporary_schema.is_some()
         && let Some(written) = current.bound.statement.written_tables()
     {

@@ -14,6 +14,7 @@ use executor::hosts::Hosts;
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use executor::session::temporary_tables::require_schema;
 use pg_catalog::host::PgCatalog;
 use routines::programs::Programs;
 use schema::settings::Settings;
@@ -63,7 +64,7 @@ impl Session {
     /// Drops the temporary objects of a session that ends, before it releases its advisory locks.
     /// What is left is dropped by [`crate::abandoned`].
     pub(crate) async fn drop_temporary_objects(&mut self) {
-        if self.temporary_schema.is_none() {
+        if self.temporary_schema.is_none() || require_schema(self).is_err() {
             return;
         }
         let dropping = async {

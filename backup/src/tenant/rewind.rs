@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::backup::tenancy::{Member, Tenancy};
-use catalog::backup::{Reply, Request, decode, encode, state_of};
+use catalog::backup::{Reply, Request, decode, encode, permanent_state_of};
 use common::ids::Oid;
 use connector::Connector;
 use connector::error::cause;
@@ -56,7 +56,7 @@ impl Rewind {
         let table = client.query_one("SELECT $1::text::regclass::oid", &[&wanted.table]).await?;
         let tenancy = describe(&client, Oid(table.try_get(0)?)).await?;
         let is_own = tenancy.cluster == Some(past.image().cluster);
-        let tables = earlier_tables(&state_of(&past.objects)?, &tenancy, is_own)?;
+        let tables = earlier_tables(&permanent_state_of(&past.objects)?, &tenancy, is_own)?;
         let spool = Spool::read(&past, pace, &tenancy, &tables, wanted.key).await?;
         Ok(Self { connector, tenancy, spool, moment: show_moment(past.micros) })
     }

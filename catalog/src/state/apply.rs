@@ -1,5 +1,7 @@
 //! The pure step from one catalog state to the next: what each [`Change`] does to the contents.
 
+use std::collections::BTreeSet;
+
 use crate::state::{
     CatalogState, backups, cluster, comment_key, databases, pending, rebalancing, roles, row_types,
     statistics, streams,
@@ -44,9 +46,19 @@ pub(crate) fn apply_all<'a>(
 ) -> Result<(), CatalogError> {
     let start = next.clone();
     let mut drops = false;
+    let mut altered = BTreeSet::new();
     for change in changes {
         apply_one(next, change)?;
         drops |= change.drops_owned_object();
+        match change {
+            Change::AlterType(ty) => altered.insert(ty.oid),
+            Change::AlterTable(table) => altered.insert(table.oid),
+            _ => false,
+        };
+    }
+    // A later change may have brought back an earlier definition of a type that it contains.
+    if altered.len() > 1 {
+        altered.into_iter().try_for_each(|oid| pass_on_type(next, oid))?;
     }
     row_types::check_extents(next, &start)?;
     statistics::forget_dropped(next, &start);
@@ -277,13 +289,17 @@ fn alter_table(next: &mut Contents, table: &Table) -> Result<(), CatalogError> {
     // Which indexes it has is for the changes of indexes to say.
     next.tables
         .insert(table.oid, Table { indexes: old.indexes.clone(), mirroring, ..table.clone() });
+    pass_on_type(next, table.oid)
+}
+
+/// Gives the present definition of a type, or of a table's row type, to all that contain it.
+fn pass_on_type(next: &mut Contents, oid: Oid) -> Result<(), CatalogError> {
     // A row type is interned for the life of the process, so none is made that nothing uses.
-    if next.uses_row_type(table.oid)
-        && let Some(ty) = row_types::of_table(next, table)
-    {
-        row_types::take_on(next, &ty)?;
-    }
-    Ok(())
+    let ty = match next.tables.get(&oid).filter(|_| next.uses_row_type(oid)) {
+        Some(table) => row_types::of_table(next, table),
+        None => next.types.get(&oid).map(|ty| UserType::clone(ty)),
+    };
+    ty.map_or(Ok(()), |ty| row_types::take_on(next, &ty))
 }
 
 fn create_schema(next: &mut Contents, schema: &Schema) -> Result<(), CatalogError> {

@@ -13,9 +13,7 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::transaction_control::end_implicit;
 use syntax::statement::Statement;
-use syntax::statement::extension::Action;
 use syntax::statement::role::RoleStatement;
-use syntax::statement::user_type::TypeAction;
 use syntax::table::action::TableAction;
 
 use crate::change::consequences::Consequences;
@@ -38,6 +36,7 @@ use crate::{
 };
 
 mod alter_relation;
+mod cascade;
 mod create;
 mod drop;
 mod drop_owned;
@@ -136,21 +135,26 @@ async fn execute_in_transaction(
     // Such a one changes the catalog step by step, and has a transaction for its lock alone.
     let is_online = matches!(tree, Statement::AlterTable(alter) if stands_alone(session) && alter_relation::is_online(session, alter));
     let is_alone = !matches!(tree, Statement::CreateIndex(_)) && session.open_block(true);
-    let consequences = Consequences::begin(session);
+    let steps = cascade::steps(tree);
     let work = async {
-        if !is_online {
-            session.begin_schema_changes().await?;
+        let mut done = StatementResult::Empty;
+        for step in steps.as_deref().unwrap_or(std::slice::from_ref(tree)) {
+            let consequences = Consequences::begin(session);
+            if !is_online {
+                session.begin_schema_changes().await?;
+            }
+            statement_checks::of_statement(session, step)?;
+            done = if runs_query(step) {
+                execute_open(session, prepared, step, parameters).await?
+            } else {
+                let mut newest = NewestRows::of(session).await?;
+                execute_open(newest.session(), prepared, step, parameters).await?
+            };
+            Box::pin(consequences.carry_out(session, cascade::cascades(step))).await?;
         }
-        statement_checks::of_statement(session, tree)?;
-        if runs_query(tree) {
-            return execute_open(session, prepared, tree, parameters).await;
-        }
-        execute_open(NewestRows::of(session).await?.session(), prepared, tree, parameters).await
+        Ok(done)
     };
-    let done = match work.await {
-        Ok(done) => Box::pin(consequences.carry_out(session, cascades(tree))).await.map(|()| done),
-        failed => failed,
-    };
+    let done: Result<_, Report> = work.await;
     if is_online && done.is_ok() {
         release_locks_of_steps(session).await;
     }
@@ -169,27 +173,6 @@ async fn execute_in_transaction(
         _ => {}
     }
     Ok(done)
-}
-
-/// Whether a statement drops what depends on the objects that it drops.
-fn cascades(tree: &Statement) -> bool {
-    match tree {
-        Statement::Drop(statement) => statement.cascade,
-        Statement::AlterTable(alter) => alter.actions.iter().any(|it| {
-            matches!(
-                it,
-                TableAction::DropColumn { cascade: true, .. }
-                    | TableAction::DropConstraint { cascade: true, .. }
-            )
-        }),
-        Statement::Type(statement) => match &statement.action {
-            TypeAction::AlterAttributes(all) => all.iter().any(|(_, cascade)| *cascade),
-            _ => false,
-        },
-        Statement::Extension(it) => matches!(it.action, Action::Drop { cascade: true, .. }),
-        Statement::Role(it) => matches!(**it, RoleStatement::DropOwned { cascade: true, .. }),
-        _ => false,
-    }
 }
 
 /// Whether the rows that a statement reads are those of a user's query, which sees the

@@ -74,5 +74,7 @@ pub use index::reindex::{fill_index, unfilled_indexes};
 pub use table::repartition::hash_table;
 pub use table::repartition::rearrange::rearrange;
 pub use table::repartition::salting::change_salt;
-pub use table::temporary::{after_commit as run_on_commit_actions, discard as discard_temporary};
+pub use table::temporary::{
+    after_commit as run_on_commit_actions, discard as discard_temporary, drop_abandoned_schema,
+};
 pub use view::state::{drop_view_state, provide_view_state};

@@ -105,6 +105,8 @@ pub struct SessionState {
     pub schema_event: Weak<EventFiring>,
     /// The schema of its temporary objects, once there was one.
     pub temporary_schema: Option<Arc<str>>,
+    /// The oid of that schema, once its creation has committed.
+    committed_temporary_schema: Option<Oid>,
     /// Whether the end of the transaction has something to do with temporary tables.
     pub temporary_work: bool,
     /// What functions that run have changed of it, the innermost last.
@@ -150,6 +152,7 @@ impl SessionState {
             transition_tables: TransitionTables::default(),
             schema_event: Weak::new(),
             temporary_schema: None,
+            committed_temporary_schema: None,
             temporary_work: false,
             entered: Vec::new(),
             calls: CallStack::default(),
@@ -196,7 +199,8 @@ impl SessionState {
         declared: Vec<Option<SqlType>>,
     ) -> Result<Arc<Prepared>, Report> {
         self.refuse_in_failed_block(statement)?;
-        self.hosts.statements.prepare(self, statement, declared)
+        let prepared = self.hosts.statements.prepare(self, statement, declared);
+        temporary_tables::require_schema(self).and(prepared)
     }
 
     /// What answers the functions that read the catalog or the session, in a statement that was

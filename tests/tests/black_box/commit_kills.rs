@@ -11,7 +11,7 @@ use std::time::Duration;
 use common::clock::{Clock, SystemClock};
 use tests::client::{Address, Client, ClientError};
 use tests::partita::{Cluster, Partita};
-use tests::process::PROCESS_LIMIT;
+use tests::process::{PROCESS_LIMIT, Signal};
 use tests::wait;
 
 const ROWS: i64 = 30;
@@ -366,4 +366,18 @@ fn another_coordinator_drops_the_dependents_of_temporary_objects() {
     let _lost = with_temporary_objects(cluster.address_of(1));
     cluster.coordinators[1].process.kill();
     check_dependents_are_dropped(cluster.address());
+}
+
+#[test]
+fn a_session_that_has_lost_its_temporary_tables_ends() {
+    let (_directory, cluster) = start();
+    let mut lost = with_temporary_objects(cluster.address_of(1));
+    run(&mut lost, "create temp table t (id int); delete from t");
+    cluster.coordinators[1].process.signal(Signal::Stop);
+    check_dependents_are_dropped(cluster.address());
+    cluster.coordinators[1].process.signal(Signal::Continue);
+    assert!(lost.execute("delete from t").is_err());
+    assert!(lost.execute("select 1").is_err());
+    let rows = connect(cluster.address()).value("select count(*) from t").unwrap();
+    assert_eq!(rows, Some(ROWS.to_string()));
 }

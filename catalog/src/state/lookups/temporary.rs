@@ -12,6 +12,16 @@ use crate::state::CatalogState;
 use crate::state::changes::Change;
 use crate::state::terms::Term;
 
+/// The names of restored temporary schemas begin with this, which no session's name does.
+const RESTORED_PREFIX: &str = "pg_temp_restored_";
+
+impl Schema {
+    /// Whether this is a temporary schema from a backup, whose session cannot come back.
+    pub fn is_restored_temporary(&self) -> bool {
+        self.owner.is_some() && self.name.starts_with(RESTORED_PREFIX)
+    }
+}
+
 impl CatalogState {
     /// Whether a table is temporary, and of another session than the one with the temporary schema
     /// `own`. A statement on its parent leaves such a table out.
@@ -30,7 +40,9 @@ impl CatalogState {
             .filter(|s| s.owner.is_none())
             .map(|s| Change::DropSequence(s.oid));
         let types = self.types_in(schema).map(|ty| Change::DropType(ty.oid));
-        routines.chain(views).chain(tables).chain(sequences).chain(types).collect()
+        let operators = self.contents().operators.find(Term::within(schema));
+        let operators = operators.map(|operator| Change::DropOperator(operator.oid));
+        operators.chain(routines).chain(views).chain(tables).chain(sequences).chain(types).collect()
     }
 
     /// The temporary schemas that have objects of a session. A mirror is no such object.
@@ -42,8 +54,21 @@ impl CatalogState {
                 || self.views_in(schema.oid).next().is_some()
                 || self.sequences_in(schema.oid).next().is_some()
                 || self.types_in(schema.oid).next().is_some()
+                || self.contents().operators.has(Term::within(schema.oid))
+                || self.contents().collations.has(Term::within(schema.oid))
         })
         .filter_map(|schema| Some((&**schema, schema.owner.as_ref()?)))
+    }
+
+    /// Prepares the temporary schemas for a restore. Those with objects stay, so that a coordinator
+    /// drops the dependents too. They are renamed, since new sessions may get the old numbers.
+    pub(crate) fn temporary_schemas_restored(&self) -> Vec<Change> {
+        let used: Vec<_> = self.used_temporary_schemas().collect();
+        let mut changes = self.abandoned(|owner| used.iter().any(|(_, user)| *user == owner));
+        changes.extend(used.iter().map(|(schema, _)| {
+            Change::RenameSchema(schema.oid, format!("{RESTORED_PREFIX}{}", schema.oid.0))
+        }));
+        changes
     }
 
     /// Drops the temporary schemas whose owners are not `alive`, and what they have.

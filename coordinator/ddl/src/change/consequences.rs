@@ -6,9 +6,10 @@
 //!   its storage key, or in the key of one of its indexes, has gained or lost one. Rows are not
 //!   moved between declarative partitions, so a hash key changes only while there are none.
 //! - No definition calls a dropped function or operator ([`remaining_callers`]).
-//! - Nothing needs a dropped type, column or key ([`remaining_parts`]).
+//! - Nothing needs a dropped type, column, key, sequence or collation ([`remaining_parts`]).
 //! - No definition changes its meaning with a new or dropped cast ([`cast_dependents`]).
 //! - A routine follows what its body uses ([`body_dependents`]).
+//! - No key of a permanent table needs a temporary object ([`temporary_keys`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +28,9 @@ use schema::schema_view::SchemaView;
 
 use crate::change::transaction::NewestRows;
 use crate::definition::table_builder::compare_bytes;
-use crate::dependency::{body_dependents, cast_dependents, remaining_callers, remaining_parts};
+use crate::dependency::{
+    body_dependents, cast_dependents, remaining_callers, remaining_parts, temporary_keys,
+};
 use crate::lookup::context::DdlContext;
 use crate::sequence;
 use crate::table::partition_bounds::refuse_other_hash;
@@ -86,6 +89,7 @@ impl Consequences {
         Box::pin(self.follow_dependencies(session, cascade)).await?;
         let Some(own) = &session.schema_changes else { return Ok(()) };
         let changes = own.since(self.changes);
+        temporary_keys::check_changes(&DdlContext::of(session), &changes)?;
         for change in &changes {
             match change {
                 Change::PutSequence(changed) => sequence::lock(session, changed.oid).await?,

@@ -20,6 +20,7 @@ impl TableDraft {
         for (_, attribute) in of.visible() {
             self.columns.push(Column {
                 domain: attribute.domain,
+                collation: attribute.collation.or(attribute.ty.domain_collation()),
                 ..Column::new(attnum(self.columns.len())?, &attribute.name, attribute.ty)
             });
         }

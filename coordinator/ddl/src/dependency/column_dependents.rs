@@ -23,24 +23,26 @@ pub(super) fn views_on(context: &DdlContext, table: &Table, attnum: i16) -> Vec<
     context.state.views_of(table.oid).into_iter().filter(needs).collect()
 }
 
+/// Whether a column is part of the table's primary key or partition key.
+pub(super) fn places_rows(table: &Table, number: i16) -> bool {
+    table.partitioning.columns.contains(&number)
+        || table.primary_key().is_some_and(|key| key.columns.contains(&number))
+        || table.partition_key.as_ref().is_some_and(|key| {
+            key.columns.contains(&number)
+                || key.expressions.iter().any(|it| reads(&it.definition, table, number))
+        })
+}
+
 /// Takes a column out of a table whose type goes; one that rows are found by cannot go so.
 pub(super) fn drop_plain_column(
     table: &mut Table,
     number: i16,
     context: &DdlContext,
 ) -> Result<Vec<Change>, Report> {
-    if table.partitioning.columns.contains(&number)
-        || table.primary_key().is_some_and(|key| key.columns.contains(&number))
-    {
+    if places_rows(table, number) {
         return Err(Report::unsupported(
-            "DROP … CASCADE of a type that a primary key's column has",
+            "DROP … CASCADE to a column of a primary key or a partition key",
         ));
-    }
-    if let Some(key) = &table.partition_key
-        && (key.columns.contains(&number)
-            || key.expressions.iter().any(|it| reads(&it.definition, table, number)))
-    {
-        return Err(Report::unsupported("DROP … CASCADE to a column of a partition key"));
     }
     Ok(without_column(table, number, context))
 }

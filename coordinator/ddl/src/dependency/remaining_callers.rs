@@ -9,6 +9,8 @@ use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use executor::session::SessionState;
+use tree::Expr;
+use tree::stored::decode;
 
 use crate::change::proposal::propose_now;
 use crate::dependency::constant_dependents::described;
@@ -134,4 +136,10 @@ impl LostObject<'_> {
 /// Returns the defaults of a routine's arguments, and the trees of its body.
 pub(super) fn definitions_of(routine: &Routine) -> impl Iterator<Item = &Stored> {
     routine.definitions().chain(&routine.resolved)
+}
+
+/// Returns the tree of a definition, unless an earlier format has stored it as text.
+pub(super) fn tree_of(stored: &Stored, context: &DdlContext) -> Option<Expr> {
+    let Stored::Tree(tree) = stored else { return None };
+    Some(decode(tree, &context.settings.types).ok()?.tree)
 }

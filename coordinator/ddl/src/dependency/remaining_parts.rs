@@ -1,22 +1,24 @@
-//! What still depends on a type or a column after CASCADE has dropped it with another object, and
-//! the statements that name a key which is gone.
+//! What still depends on a type, a column, a field, a key, a sequence or a collation after a
+//! statement has dropped it, whether by name or with another object.
 
 use std::sync::Arc;
 
 use binder::definitions::columns_of;
-use catalog::objects::{Column, Table};
+use catalog::objects::Column;
 use catalog::state::changes::Change;
 use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
+use common::user_types::UserType;
 use executor::session::SessionState;
-use tree::stored::decode;
-use tree::{Arbiter, Body, Node};
+use tree::{Kind, Node};
 
 use crate::change::proposal::propose_now;
+use crate::dependency::constant_dependents::described;
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
-use crate::dependency::remaining_callers::LostObject;
+use crate::dependency::remaining_callers::{LostObject, tree_of};
 use crate::dependency::routine_dependents::{Caller, Removals, readers};
+use crate::dependency::{collation_dependents, key_users};
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{cascades_to, describe_relation};
 
@@ -29,9 +31,20 @@ pub(crate) async fn follow(
 ) -> Result<(), Report> {
     for change in changes {
         match change {
-            Change::DropType(oid) | Change::DropView(oid) | Change::DropTable(oid) if cascade => {
-                of_type(session, before, *oid).await?;
+            Change::DropType(oid) | Change::DropView(oid) | Change::DropTable(oid) => {
+                of_type(session, before, *oid, cascade).await?;
+                let owned: Vec<Oid> = before.state.sequences_of(*oid).map(|it| it.oid).collect();
+                for sequence in owned {
+                    of_object(session, before, sequence, cascade).await?;
+                }
             }
+            Change::DropSequence(oid) => of_object(session, before, *oid, cascade).await?,
+            Change::DropCollation(oid) => {
+                of_object(session, before, *oid, cascade).await?;
+                collation_dependents::follow(session, *oid, &described(before, *oid), cascade)
+                    .await?;
+            }
+            Change::AlterType(new) => of_fields(session, before, new.oid, cascade).await?,
             Change::AlterTable(new) => {
                 let Some(old) = before.state.table(new.oid) else { continue };
                 let is_lost =
@@ -39,7 +52,11 @@ pub(crate) async fn follow(
                 for column in old.visible_columns().filter(|it| cascade && is_lost(it)) {
                     of_column(session, new.oid, column).await?;
                 }
-                of_key_names(session, &old, cascade).await?;
+                // A row type is interned for the life of the process, so none is made in vain.
+                if old.visible_columns().any(|it| is_lost(&it)) {
+                    of_fields(session, before, new.oid, cascade).await?;
+                }
+                key_users::follow(session, &old, cascade).await?;
             }
             _ => {}
         }
@@ -47,19 +64,84 @@ pub(crate) async fn follow(
     Ok(())
 }
 
+/// Returns a type, or the row type of a relation.
+fn type_in(context: &DdlContext, oid: Oid) -> Option<Arc<UserType>> {
+    let state = &context.state;
+    state.user_type(oid).or_else(|| state.user_types().of_relation(oid)).cloned()
+}
+
 /// Drops what is of a type, or of the row type of a relation.
-async fn of_type(session: &mut SessionState, before: &DdlContext, oid: Oid) -> Result<(), Report> {
-    let find = |it: &DdlContext| {
-        it.state.user_type(oid).or_else(|| it.state.user_types().of_relation(oid)).cloned()
-    };
+async fn of_type(
+    session: &mut SessionState,
+    before: &DdlContext,
+    oid: Oid,
+    cascade: bool,
+) -> Result<(), Report> {
     let context = DdlContext::of(session);
-    let (Some(ty), None) = (find(before), find(&context)) else { return Ok(()) };
+    let (Some(ty), None) = (type_in(before, oid), type_in(&context, oid)) else { return Ok(()) };
     let dependents = context.dependents(&ty, &[]);
-    if dependents.is_empty() {
+    if !dependents.is_empty() {
+        let mut listed = Removals::default();
+        dependents.listed().for_each(|(name, on)| listed.add(oid, name, &on, Vec::new()));
+        listed.decided(session, &described(before, oid), cascade)?;
+        propose_now(session, &dependents.dropped(&context)?).await?;
+    }
+    // Casts and constants name the type too.
+    for named in [ty.oid, ty.array_oid] {
+        let is_used_by = &|stored: &Stored| stored.named().contains(&named);
+        let lost = LostObject { name: described(before, oid), oid: Some(named), is_used_by };
+        lost.drop_users(session, &DdlContext::of(session), cascade).await?;
+    }
+    Ok(())
+}
+
+/// Drops the definitions that read or name a sequence or a collation, if it is gone.
+async fn of_object(
+    session: &mut SessionState,
+    before: &DdlContext,
+    oid: Oid,
+    cascade: bool,
+) -> Result<(), Report> {
+    let context = DdlContext::of(session);
+    if context.state.sequence(oid).is_some() {
         return Ok(());
     }
-    session.notices.push(cascades_to(&dependents.names()));
-    propose_now(session, &dependents.dropped(&context)?).await
+    let is_used_by =
+        &|stored: &Stored| matches!(stored, Stored::Tree(it) if it.objects.contains(&oid));
+    let lost = LostObject { name: described(before, oid), oid: Some(oid), is_used_by };
+    lost.drop_users(session, &context, cascade).await
+}
+
+/// Drops the definitions that select a field which a composite type or a table's row has lost.
+async fn of_fields(
+    session: &mut SessionState,
+    before: &DdlContext,
+    oid: Oid,
+    cascade: bool,
+) -> Result<(), Report> {
+    let row_in = |it: &DdlContext| Some(type_in(it, oid)?.rows()?.definition());
+    let Some((old, new)) = row_in(before).zip(row_in(&DdlContext::of(session))) else {
+        return Ok(());
+    };
+    for (position, field) in old.visible() {
+        if new.attributes.get(position).is_none_or(|it| !it.dropped) {
+            continue;
+        }
+        let context = DdlContext::of(session);
+        let selects_it = |kind: &Kind| {
+            let Kind::Field(row, at) = kind else { return false };
+            *at == position && row.ty.row_definition().is_some_and(|it| it.oid == old.oid)
+        };
+        let is_used_by = &|stored: &Stored| {
+            let tree = tree_of(stored, &context);
+            tree.is_some_and(|it| Node::Expr(&it).expressions().any(|it| selects_it(&it.kind)))
+        };
+        let kind = if before.state.user_type(oid).is_some() { "composite " } else { "" };
+        let name = format!("column {} of {kind}{}", field.name, described(before, oid));
+        let lost = LostObject { name, oid: Some(old.oid), is_used_by };
+        lost.drop_users(session, &context, cascade).await?;
+    }
+    Ok(())
 }
 
 /// Drops the foreign keys, generated columns, policies and rules that need a column.
@@ -92,42 +174,4 @@ async fn of_column(session: &mut SessionState, table: Oid, lost: &Column) -> Res
     removals.add_found(&context, found, &lost.name, None)?;
     let changes = removals.decided(session, &lost.name, true)?;
     if changes.is_empty() { Ok(()) } else { propose_now(session, &changes).await }
-}
-
-/// Finds the rules and bodies whose ON CONFLICT names a key that the table `old` no longer has.
-/// They keep only the name, so a rename fails with 0A000.
-async fn of_key_names(
-    session: &mut SessionState,
-    old: &Table,
-    cascade: bool,
-) -> Result<(), Report> {
-    let Some(new) = session.state().table(old.oid) else { return Ok(()) };
-    for key in &old.uniques {
-        if new.uniques.iter().any(|it| it.name == key.name) {
-            continue;
-        }
-        let context = DdlContext::of(session);
-        let is_used_by = &|stored: &Stored| names_key(stored, old.oid, &key.name, &context);
-        let name = format!("constraint {} on {}", key.name, describe_relation(&context, old.oid));
-        let lost = LostObject { name, oid: Some(old.oid), is_used_by };
-        let is_renamed = new.uniques.iter().any(|it| it.oid == key.oid);
-        lost.drop_users(session, &context, cascade && !is_renamed).await.map_err(|error| {
-            match is_renamed {
-                true => Report::unsupported("renaming a key that a rule or a function body names"),
-                false => error,
-            }
-        })?;
-    }
-    Ok(())
-}
-
-fn names_key(stored: &Stored, table: Oid, name: &str, context: &DdlContext) -> bool {
-    let Stored::Tree(tree) = stored else { return false };
-    let Ok(decoded) = decode(tree, &context.settings.types) else { return false };
-    Node::Expr(&decoded.tree).queries().any(|query| {
-        let Body::Insert(insert) = &query.body else { return false };
-        let arbiter = insert.on_conflict.as_ref().and_then(|it| it.arbiter.as_ref());
-        insert.target.relation.oid == table
-            && matches!(arbiter, Some(Arbiter::Constraint(named)) if named == name)
-    })
 }

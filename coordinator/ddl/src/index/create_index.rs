@@ -29,6 +29,7 @@ use crate::definition::partition_key::refuse_unique_index;
 use crate::definition::storage_parameters::{self, written_parameters};
 use crate::definition::table_builder::TableBuilder;
 use crate::definition::vector_index;
+use crate::dependency::temporary_keys;
 use crate::expression::index_expression;
 use crate::index::build::build;
 use crate::index::partition_indexes;
@@ -159,6 +160,7 @@ async fn create_one(
         if index.unique {
             refuse_unique_index(&table, &index.columns)?;
         }
+        temporary_keys::check_index(&context, &table, &index)?;
         let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
         let warning = unused_warning(&table, &index).filter(|_| created.is_empty());
         let mut changes = vec![Change::CreateIndex(index)];

@@ -40,6 +40,7 @@ use crate::definition::split_points::{hash_lowers, partition_columns, range_lowe
 use crate::definition::storage_parameters::partition_options;
 use crate::definition::switches;
 use crate::definition::table_builder::{PartitionOptions, TableBuilder, key_schema, sorted};
+use crate::dependency::temporary_keys;
 use crate::lookup::context::DdlContext;
 use crate::table::mirror;
 use crate::table::rewrite::{Rewrite, rewrite_into};
@@ -214,6 +215,7 @@ async fn repartition(
     {
         table.options.push((COLOCATION_GROUP.to_owned(), group.to_owned()));
     }
+    temporary_keys::check_table(&context, &table)?;
     set_switches(&mut table, options);
     switches::settle(&context.state, &mut table, template.partitions.len())?;
     carry_out(session, old, table, &template, session.connected.pid).await

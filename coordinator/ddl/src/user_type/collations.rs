@@ -15,6 +15,7 @@ use types::text::quoting::quote_ident;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::dependency::collation_dependents::parts_of_tables;
 use crate::lookup::context::DdlContext;
 
 /// What a definition says: the locale, if it is none of code points, and whether equal texts have
@@ -163,18 +164,13 @@ impl DdlContext {
             );
             return Err(Report::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        let dependents = self.columns_in(found);
-        if dependents.is_empty() {
+        let dependents = parts_of_tables(self, found.definition().oid);
+        if cascade || dependents.is_empty() {
             return Ok(Some(Change::DropCollation(found.definition().oid)));
-        }
-        if cascade {
-            return Err(Report::unsupported(
-                "DROP COLLATION … CASCADE of a collation that columns have",
-            ));
         }
         let lines: Vec<String> = dependents
             .into_iter()
-            .map(|what| format!("{what} depends on collation {shown}"))
+            .map(|(_, what, _)| format!("{what} depends on collation {shown}"))
             .collect();
         Err(Report::new(
             SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
@@ -182,22 +178,5 @@ impl DdlContext {
         )
         .with_detail(lines.join("\n"))
         .with_hint("Use DROP ... CASCADE to drop the dependent objects too."))
-    }
-
-    fn columns_in(&self, collation: Collation) -> Vec<String> {
-        let is_its = |of: Option<Collation>| of == Some(collation);
-        let mut out = Vec::new();
-        for table in self.state.tables_mentioning(collation.definition().oid) {
-            let columns = table.visible_columns().filter(|column| is_its(column.collation));
-            out.extend(
-                columns.map(|column| format!("column {} of table {}", column.name, table.name)),
-            );
-            let indexes = self
-                .state
-                .indexes_of(table)
-                .filter(|index| index.columns.iter().any(|column| is_its(column.collation)));
-            out.extend(indexes.map(|index| format!("index {}", index.name)));
-        }
-        out
     }
 }

@@ -4,9 +4,37 @@
 use std::sync::Arc;
 
 use catalog::objects::Table;
+use common::error::Report;
 use common::ids::Oid;
+use common::sqlstate::SqlState;
 
 use crate::session::SessionState;
+
+/// Fails, and ends the session, if another node has dropped its temporary schema. The names of its
+/// temporary tables would otherwise reach the permanent tables that they have hidden.
+pub fn require_schema(session: &SessionState) -> Result<(), Report> {
+    let exists = |oid| session.coordinator.cache.peek().schema(oid).is_some();
+    if session.committed_temporary_schema.is_none_or(exists) {
+        return Ok(());
+    }
+    if !session.connected.connection.is_raised() {
+        tracing::warn!(
+            session = session.connected.pid,
+            "ending a session without its temporary schema"
+        );
+        session.connected.connection.raise();
+    }
+    let message = "terminating connection because its temporary objects were lost";
+    Err(Report::new(SqlState::ADMIN_SHUTDOWN, message))
+}
+
+/// Returns the temporary schema that the session has once its open transaction has committed.
+pub(super) fn schema_after_commit(session: &SessionState) -> Option<Oid> {
+    match session.temporary_schema.as_ref().filter(|_| session.schema_changes.is_some()) {
+        Some(name) => session.state().schema_named(name).map(|schema| schema.oid),
+        None => session.committed_temporary_schema,
+    }
+}
 
 /// Whether a relation is one of the session's temporary ones.
 pub fn is_own(session: &SessionState, relation: Oid) -> bool {

@@ -20,6 +20,7 @@ use crate::constraints::foreign_keys::check::run_deferred;
 use crate::footprint::Footprint;
 use crate::prepared::Prepared;
 use crate::session::SessionState;
+use crate::session::temporary_tables::{require_schema, schema_after_commit};
 use crate::transaction_control;
 
 impl SessionState {
@@ -46,7 +47,8 @@ impl SessionState {
             self.rollback().await;
             return Err(error);
         }
-        if let Err(lost) = self.locks.require_held() {
+        let temporary_schema = schema_after_commit(self);
+        if let Err(lost) = self.locks.require_held().and_then(|()| require_schema(self)) {
             self.rollback().await;
             return Err(lost);
         }
@@ -66,6 +68,7 @@ impl SessionState {
                 Box::pin(self.commit_with(changes, notifications, version)).await
             }
         }?;
+        self.committed_temporary_schema = temporary_schema;
         self.connected.effects.note();
         if self.temporary_work {
             Arc::clone(&self.hosts.statements).after_commit(self).await?;

@@ -512,3 +512,25 @@ fn a_backup_of_format_1_is_restored_through_a_coordinator() {
         assert_answers(format, nodes.address(coordinator), || nodes.log_end());
     }
 }
+
+#[test]
+fn a_restore_drops_temporary_objects_with_their_dependents() {
+    let source = Server::new(1);
+    let mut session = source.client();
+    let objects = "
+        CREATE TYPE pg_temp.e AS ENUM ('a');
+        CREATE FUNCTION pg_temp.f(int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN $1; END';
+        CREATE FUNCTION pg_temp.g() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END';
+        CREATE OPERATOR pg_temp.### (rightarg = int, function = pg_temp.f);
+        CREATE TEMP TABLE scratch AS SELECT 1 AS n;
+        CREATE TABLE t (k int, e pg_temp.e, d int DEFAULT pg_temp.f(7) CHECK (pg_temp.f(d) > 0));
+        CREATE TRIGGER g BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION pg_temp.g();
+        INSERT INTO t VALUES (1, 'a')";
+    run(&mut session, objects);
+    source.back_up(&[]);
+    let restored = source.restored(2, &[]);
+    let mut client = restored.client();
+    await_rows(&mut client, "SELECT count(*) FROM pg_class WHERE relname = 'scratch'", "0");
+    run(&mut client, "INSERT INTO t VALUES (2)");
+    assert_eq!(run(&mut client, "SELECT string_agg(t::text, ' ' ORDER BY k) FROM t"), "(1,7) (2,)");
+}
