@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use common::composites::{Attribute, Extent, RowDefinition, RowType, row_type_oids};
+use common::composites::{
+    Attribute, Extent, RowDefinition, RowType, relation_of_row_type, row_type_oids, version_of,
+};
 use common::ids::Oid;
 use common::ranges::{RangeKind, RangeType};
 use common::type_aliases::TypeAlias;
@@ -36,6 +38,8 @@ pub(crate) fn of_relation(contents: &Contents, oid: Oid) -> Option<RelationType>
     }
     let view = Arc::clone(contents.views.get(&oid)?);
     let schema = Arc::clone(contents.schemas.get(&view.schema)?);
+    // An earlier release has left a view with the types that it was created with.
+    let view = with_present_types(contents, &view).map_or(view, Arc::new);
     Some(RelationType::new(schema.name.clone(), view.name.clone(), move || {
         view_type(&view, &schema.name)
     }))
@@ -171,6 +175,7 @@ pub(crate) fn take_on(next: &mut Contents, changed: &UserType) -> Result<(), Cat
     while let Some(new) = waiting.pop() {
         renew_types(next, new, &mut waiting);
         renew_tables(next, new, &mut waiting);
+        renew_views(next, new, &mut waiting);
         renew_indexes(next, new);
         renew_routines(next, new);
     }
@@ -245,6 +250,45 @@ fn renew_tables(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
                 .map(|ty| Renewed::Scalar(Scalar::Row(ty))),
         );
     }
+}
+
+fn renew_views(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
+    for (oid, old) in new.candidates(&next.views) {
+        let Some(view) = with_present_types(next, &old) else { continue };
+        let schema = next.schemas.get(&view.schema).filter(|_| next.uses_row_type(oid));
+        let row = schema.map(|schema| view_type(&view, &schema.name).value_type().scalar);
+        // A row type that contains itself would grow with each round.
+        waiting.extend(row.filter(|row| !holds(*row, row.oid())).map(Renewed::Scalar));
+        next.views.insert(oid, view);
+    }
+}
+
+/// Returns a view with the present definitions of its columns' types, if it has others.
+fn with_present_types(contents: &Contents, view: &View) -> Option<View> {
+    let is_outdated = |ty: SqlType| version_of(present(contents, ty)) != version_of(ty);
+    view.columns.iter().any(|(_, ty)| is_outdated(*ty)).then(|| {
+        let mut view = view.clone();
+        view.columns.iter_mut().for_each(|(_, ty)| *ty = present(contents, *ty));
+        view
+    })
+}
+
+/// Returns a type with the present definitions of all that it consists of.
+fn present(contents: &Contents, ty: SqlType) -> SqlType {
+    let oid = ty.scalar.oid();
+    let of_relation = || of_table(contents, contents.tables.get(&relation_of_row_type(oid)?)?);
+    let scalar = match ty.scalar {
+        Scalar::Array(_) => SqlType::array_of(present(contents, ty.element())).scalar,
+        _ if let Some(own) = contents.types.get(&oid) => own.value_type().scalar,
+        Scalar::Row(_) if let Some(own) = of_relation() => own.value_type().scalar,
+        Scalar::Row(row) => {
+            let mut row = row.definition().clone();
+            row.attributes.iter_mut().for_each(|it| it.ty = present(contents, it.ty));
+            Scalar::Row(RowType::intern(row))
+        }
+        other => other,
+    };
+    SqlType { scalar, ..ty }
 }
 
 fn renew_indexes(next: &mut Contents, new: Renewed) {
