@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use catalog::backup::{Reply, Request, decode, encode};
+use common::ids::Oid;
 use connector::Connector;
 use connector::error::ConnectError;
 use parking_lot::Mutex;
@@ -79,6 +80,18 @@ impl Cluster {
         let row = client.query_one(&statement, &[&request]).await?;
         self.idle.lock().push((client, statement));
         decode(row.try_get(0)?).map_err(|_| BackupError::Answer)
+    }
+
+    /// Returns once a database no longer has a schema.
+    pub(crate) async fn await_drop(&self, database: &str, schema: Oid) -> Result<()> {
+        let quoted = database.replace('\\', "\\\\").replace('\'', "\\'");
+        let text = format!("{} dbname='{quoted}'", self.connector.to_text());
+        let (client, _) = open(&Connector::without_environment(&text)?).await?;
+        let lookup = "SELECT 1 FROM pg_namespace WHERE oid = $1::oid";
+        while client.query_opt(lookup, &[&schema.0]).await?.is_some() {
+            tokio::time::sleep(RECONNECT_PAUSE).await;
+        }
+        Ok(())
     }
 
     /// Ends the sessions of other applications.

@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::backup::{Call, RESTORE_APPLICATION, Reply, Request};
+use catalog::backup::{Call, RESTORE_APPLICATION, Reply, Request, state_of};
+use catalog::state::delta::Entry;
 use common::ids::RelationId;
 use connector::Connector;
 use futures::{StreamExt, TryStreamExt};
@@ -23,6 +24,8 @@ use crate::past::{Batch, Past};
 
 /// Between two notes of how far the rows have come.
 const NOTE_PAUSE: Duration = Duration::from_secs(1);
+/// The command waits so long for the cluster to drop the temporary objects of the backup.
+const CLEANUP_LIMIT: Duration = Duration::from_secs(60);
 
 /// Restores the moment `until`, in microseconds since 1970 UTC, or else the last backup. `say` gets
 /// the lines for the operator.
@@ -72,7 +75,23 @@ pub async fn run(
         }
     }
     note(None).await?;
+    let cleanup = tokio::time::timeout(CLEANUP_LIMIT, await_cleanup(&cluster, &past.objects));
+    if !matches!(cleanup.await, Ok(Ok(()))) {
+        say("The cluster may still be dropping the temporary objects of that moment.".to_owned());
+    }
     say(format!("The cluster is restored as of {moment}."));
+    Ok(())
+}
+
+/// Waits until the cluster has dropped the restored temporary objects with their dependents.
+async fn await_cleanup(cluster: &Cluster, objects: &[Entry]) -> Result<()> {
+    let state = state_of(objects)?;
+    let schemas: Vec<_> = state.used_temporary_schemas().collect();
+    for (schema, _) in schemas {
+        if let Some(database) = state.database(schema.database) {
+            cluster.await_drop(&database.name, schema.oid).await?;
+        }
+    }
     Ok(())
 }
 
