@@ -22,11 +22,10 @@ use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
 use functions::context::{CastContext, ExprContext, ParameterTypes, SessionSettings};
 use functions::resolve;
-use tree::stored::decode;
 use tree::{Assignment, Body, Compared, Expr, InsertedRows, Kind, MergeAction, Node, Query};
 
 use crate::dependency::constant_dependents::described;
-use crate::dependency::remaining_callers::{LostObject, definitions_of};
+use crate::dependency::remaining_callers::{LostObject, definitions_of, tree_of};
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{describe_cast, describe_policy, describe_rule};
 
@@ -165,14 +164,13 @@ impl ChangedCast {
     /// Whether a definition changes its meaning.
     fn affects(&self, stored: &Stored, search: &Search<'_>) -> bool {
         let Search { context, if_possible, .. } = *search;
-        let Stored::Tree(tree) = stored else { return false };
-        let Ok(decoded) = decode(tree, &context.settings.types) else { return false };
+        let Some(tree) = tree_of(stored, context) else { return false };
         if let Some(to) = search.results.get(&std::ptr::from_ref(stored).addr())
-            && self.changes(result_of(&decoded.tree, *to))
+            && self.changes(result_of(&tree, *to))
         {
             return true;
         }
-        Node::Expr(&decoded.tree).walk(|_| true).any(|node| {
+        Node::Expr(&tree).walk(|_| true).any(|node| {
             let conversions = match node {
                 Node::Expr(value) if self.makes_ambiguous(value, &context.settings) => return true,
                 Node::Expr(value) => conversions_of(value),

@@ -26,7 +26,8 @@ pub(super) fn cascades(tree: &Statement) -> bool {
 pub(super) fn steps(tree: &Statement) -> Option<Vec<Statement>> {
     match tree {
         Statement::AlterTable(alter) => {
-            let step = |actions| Box::new(AlterTable { actions, ..AlterTable::clone(alter) });
+            let step =
+                |actions| Box::new(AlterTable { actions, name: alter.name.clone(), ..**alter });
             Some(groups(&alter.actions, of_action)?.map(step).map(Statement::AlterTable).collect())
         }
         Statement::Type(it) if let TypeAction::AlterAttributes(all) = &it.action => {

@@ -277,7 +277,7 @@ impl From<ScopeTable> for Scope {
     }
 }
 
-/// Nothing keeps a field of a composite type from being dropped while a view uses it.
+/// An earlier release let a field of a composite type be dropped while a view used it.
 pub(crate) fn dropped_column() -> CompileError {
     CompileError::new(
         SqlState::UNDEFINED_COLUMN,
