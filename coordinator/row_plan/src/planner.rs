@@ -67,6 +67,7 @@ pub struct Options {
     pub uses_indexes: bool,
     /// Whether rows may be made of index entries alone.
     pub uses_entries: bool,
+    /// Whether the search counts on hash joins when it chooses the order and the access paths.
     pub uses_hash_joins: bool,
     /// Whether the batch executor's joins may run in another order than they were written.
     pub reorders_joins: bool,

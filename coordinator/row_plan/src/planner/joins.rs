@@ -153,8 +153,8 @@ impl Planner<'_> {
         // A join key may be a policy's condition, which holds only after the join.
         self.filters_at(0, &mut body, joined)?;
         deferred.iter().for_each(|at| joined.holds[*at] = false);
-        let is_open =
-            |key: &JoinKey<'_>| self.options.uses_hash_joins && !joined.holds[key.condition];
+        // These rows are held also without hash joins. Keys let them spill, and avoid all pairs.
+        let is_open = |key: &JoinKey<'_>| !joined.holds[key.condition];
         let join_keys: Vec<JoinKey<'_>> =
             conditions.join_keys(&line.available, &entry.makes).filter(is_open).collect();
         let (mut keys, mut share) = (Vec::new(), 1_f64);
