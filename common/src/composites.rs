@@ -12,6 +12,7 @@
 //! | ⌈n/8⌉ | NULL bitmap |
 //! | … | the columns that are not NULL, as those of a stored row ([`crate::row`]) of their type without a modifier |
 //! | … | optionally the name of each column, ended by a zero byte; only in anonymous rows |
+//! | 1 + 8 m | after the names, if m > 0 types are user-defined: 0xff and their fingerprints, little-endian |
 
 use std::hash::Hash;
 use std::sync::LazyLock;
@@ -41,6 +42,8 @@ const ROW_TYPE_ARRAY: u32 = 1 << 31;
 const ANONYMOUS_PARTS_MAX: usize = 2_000_000;
 /// So many labels of an enum count as one part.
 const LABELS_PER_PART: usize = 8;
+/// This byte, which UTF-8 lacks, stands between the names that a row carries and its fingerprints.
+const FINGERPRINTS_MARK: u8 = 0xff;
 
 /// A column of a row type.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -219,6 +222,20 @@ pub fn version_of(ty: SqlType) -> (u64, u64) {
     (scalar, ty.alias.map_or(0, TypeAlias::fingerprint))
 }
 
+/// Returns the version of a type that has a fingerprint, if this process knows it, or else `ty`.
+fn in_version(ty: Scalar, fingerprint: u64) -> Scalar {
+    let range = || Interned::by_fingerprint(fingerprint).map(RangeKind::Made);
+    let found = match ty {
+        Scalar::Enum(_) => Interned::by_fingerprint(fingerprint).map(Scalar::Enum),
+        Scalar::Row(_) => Interned::by_fingerprint(fingerprint).map(Scalar::Row),
+        Scalar::Array(_) => Interned::by_fingerprint(fingerprint).map(Scalar::Array),
+        Scalar::Range(_) => range().map(Scalar::Range),
+        Scalar::Multirange(_) => range().map(Scalar::Multirange),
+        _ => None,
+    };
+    found.filter(|found| *found == ty).unwrap_or(ty)
+}
+
 /// The form of a row: its columns with their types.
 pub fn encode_record(columns: &[(SqlType, Datum)]) -> Result<Bytes, RowError> {
     let count = u16::try_from(columns.len()).map_err(|_| RowError::TooManyColumns)?;
@@ -254,7 +271,26 @@ impl<'a> RecordReader<'a> {
         let types = types
             .collect::<Option<Vec<_>>>()
             .ok_or(RowError::Malformed("unknown type in a record"))?;
-        Ok(Self { types, columns: RowReader::of_columns(count, rest)? })
+        let mut reader = Self { types, columns: RowReader::of_columns(count, rest)? };
+        if reader.types.iter().any(|ty| ty.scalar.is_made())
+            && let Some((_, fingerprints)) = reader.trailer()
+        {
+            let user_defined = reader.types.iter_mut().filter(|ty| ty.scalar.is_made());
+            for (ty, fingerprint) in user_defined.zip(fingerprints.as_chunks().0) {
+                ty.scalar = in_version(ty.scalar, u64::from_le_bytes(*fingerprint));
+            }
+        }
+        Ok(reader)
+    }
+
+    /// Returns the bytes of the names and of the fingerprints, before any column has been read.
+    fn trailer(&self) -> Option<(&'a [u8], &'a [u8])> {
+        let mut columns = self.columns.clone();
+        for ty in &self.types {
+            columns.next_field(*ty).ok()?;
+        }
+        let mut parts = columns.unread().splitn(2, |byte| *byte == FINGERPRINTS_MARK);
+        Some((parts.next()?, parts.next().unwrap_or_default()))
     }
 }
 
@@ -269,19 +305,30 @@ pub fn decode_record(bytes: &[u8]) -> Result<Vec<(SqlType, Datum)>, RowError> {
     Ok(columns)
 }
 
-/// Appends the names of its columns to a row that has none.
-pub fn with_names<'n>(record: &[u8], names: impl IntoIterator<Item = &'n str>) -> Bytes {
-    let names = names.into_iter().flat_map(|name| name.bytes().chain([0]));
-    record.iter().copied().chain(names).collect()
+/// Appends the names of its columns to a row that has none, and the versions of their types.
+pub fn with_names<'n>(
+    record: &[u8],
+    columns: impl IntoIterator<Item = (&'n str, SqlType)>,
+) -> Bytes {
+    let mut out = record.to_vec();
+    let mut fingerprints = Vec::new();
+    for (name, ty) in columns {
+        out.extend(name.bytes().chain([0]));
+        if ty.scalar.is_made() && built_in(ty.without_alias().oid()).is_none() {
+            fingerprints.extend(version_of(ty).0.to_le_bytes());
+        }
+    }
+    if !fingerprints.is_empty() {
+        out.push(FINGERPRINTS_MARK);
+        out.append(&mut fingerprints);
+    }
+    out.into()
 }
 
 /// Returns the names that [`with_names`] has appended to a row, if any.
 pub fn carried_names(record: &[u8]) -> Option<Vec<&str>> {
-    let mut reader = RecordReader::new(record).ok()?;
-    for ty in &reader.types {
-        reader.columns.next_field(*ty).ok()?;
-    }
-    let names = str::from_utf8(reader.columns.unread()).ok()?.strip_suffix('\0')?;
+    let reader = RecordReader::new(record).ok()?;
+    let names = str::from_utf8(reader.trailer()?.0).ok()?.strip_suffix('\0')?;
     let names: Vec<&str> = names.split('\0').collect();
     (names.len() == reader.types.len()).then_some(names)
 }

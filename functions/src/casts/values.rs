@@ -325,15 +325,11 @@ fn cast_row(
     to: SqlType,
     env: &CastEnvironment<'_>,
 ) -> Result<Datum, ValueError> {
-    let named = |ty: SqlType| ty.row_definition().filter(|row| !row.is_anonymous());
-    let Some(to) = named(to) else {
-        return record_names::record(record_names::columns(bytes, from)?);
+    let columns = record_names::columns(bytes, from)?;
+    let Some(to) = to.row_definition().filter(|row| !row.is_anonymous()) else {
+        return record_names::record(columns);
     };
-    let columns = match named(from) {
-        Some(_) => record_text::visible_columns(bytes, from)?,
-        None => record_text::columns(bytes)?,
-    };
-    cast_columns(columns, to, env)
+    cast_columns(columns.into_iter().map(|(_, ty, value)| (ty, value)).collect(), to, env)
 }
 
 /// A row of a named type, of these columns.

@@ -2,8 +2,9 @@
 //!
 //! A row's type usually gives them. A row that becomes a plain `record`, or that shares a column
 //! with anonymous rows of other names, carries them in its value instead. Comparisons ignore them.
+//! Such a row also carries the versions of its user-defined types, for their labels and fields.
 
-use common::composites::{carried_names, with_names};
+use common::composites::{RowDefinition, carried_names, with_names};
 use common::datum::Datum;
 use common::tasks::stack;
 use common::types::{Scalar, SqlType};
@@ -39,7 +40,8 @@ pub fn record(columns: Vec<NamedColumn>) -> Result<Datum, ValueError> {
         });
     }
     let row = record_text::anonymous(&values)?;
-    Ok(Datum::Bytea(with_names(&row, names.iter().map(String::as_str))))
+    let columns = names.iter().zip(&values).map(|(name, (ty, _))| (name.as_str(), *ty));
+    Ok(Datum::Bytea(with_names(&row, columns)))
 }
 
 /// Makes a row of type `ty`, or each row of an array, a `record` that carries its names.
@@ -51,7 +53,8 @@ pub fn carrying(value: &Datum, ty: SqlType) -> Result<Datum, ValueError> {
     }
 }
 
-/// Whether anonymous rows of type `from` would get other names if they were read as `to`.
+/// Whether anonymous rows of type `from` would get other names, or lose the versions of their
+/// types, if they were read as `to`.
 pub fn differ(from: SqlType, to: SqlType) -> bool {
     if !is_anonymous(from) || !is_anonymous(to) || from.is_array != to.is_array {
         return false;
@@ -59,6 +62,7 @@ pub fn differ(from: SqlType, to: SqlType) -> bool {
     let record = |like: SqlType| SqlType { scalar: Scalar::Record, ..like };
     stack::guarded(|| match (from.scalar, to.scalar) {
         (Scalar::Row(one), Scalar::Row(other)) if one.fingerprint() == other.fingerprint() => false,
+        (Scalar::Row(one), _) if loses_version(one.definition(), to) => true,
         (Scalar::Row(one), Scalar::Row(other)) => {
             let one = &one.definition().attributes;
             let other = &other.definition().attributes;
@@ -70,6 +74,14 @@ pub fn differ(from: SqlType, to: SqlType) -> bool {
             fields.any(|(at, it)| it.name != default_name(at) || differ(it.ty, record(it.ty)))
         }
         _ => false,
+    })
+}
+
+/// Whether a column of `row` has a user-defined type that the row type `to` does not give it.
+fn loses_version(row: &RowDefinition, to: SqlType) -> bool {
+    let given = |at: usize| Some(to.element().row_definition()?.attributes.get(at)?.ty.scalar);
+    row.visible().any(|(at, it)| {
+        it.ty.scalar.is_made() && !is_anonymous(it.ty) && given(at) != Some(it.ty.scalar)
     })
 }
 
