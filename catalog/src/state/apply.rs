@@ -292,12 +292,13 @@ fn alter_table(next: &mut Contents, table: &Table) -> Result<(), CatalogError> {
     pass_on_type(next, table.oid)
 }
 
-/// Gives the present definition of a type, or of a table's row type, to all that contain it.
+/// Gives the present definition of a type, or of a relation's row type, to all that contain it.
 fn pass_on_type(next: &mut Contents, oid: Oid) -> Result<(), CatalogError> {
     // A row type is interned for the life of the process, so none is made that nothing uses.
-    let ty = match next.tables.get(&oid).filter(|_| next.uses_row_type(oid)) {
-        Some(table) => row_types::of_table(next, table),
-        None => next.types.get(&oid).map(|ty| UserType::clone(ty)),
+    let ty = match next.types.get(&oid) {
+        Some(ty) => Some(UserType::clone(ty)),
+        None if next.uses_row_type(oid) => row_types::present_of_relation(next, oid),
+        None => None,
     };
     ty.map_or(Ok(()), |ty| row_types::take_on(next, &ty))
 }
@@ -349,8 +350,8 @@ fn drop_comment(next: &mut Contents, object: Oid, attnum: i16) {
 fn put_view(next: &mut Contents, view: &View) -> Result<(), CatalogError> {
     require(next.schemas.contains_key(&view.schema), view.schema)?;
     check_name(next, view.schema, &view.name, view.oid)?;
-    next.views.insert(view.oid, view.clone());
-    Ok(())
+    let is_replaced = next.views.insert(view.oid, view.clone()).is_some();
+    if is_replaced { pass_on_type(next, view.oid) } else { Ok(()) }
 }
 
 fn put_routine(next: &mut Contents, routine: &Routine) -> Result<(), CatalogError> {

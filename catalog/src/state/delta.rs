@@ -19,7 +19,7 @@ use crate::objects::rebalancing::PlanId;
 use crate::state::collection::{Collection, Difference, Key};
 use crate::state::contents::Contents;
 use crate::state::terms::Indexed;
-use crate::state::{CatalogState, Dropped, cluster, databases, pending};
+use crate::state::{CatalogState, Dropped, cluster, databases, pending, row_types};
 
 /// What leads from one state to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -128,7 +128,9 @@ fn applied(old: &Contents, delta: &Delta) -> Result<Contents, CatalogError> {
         made_at: delta.made_at,
         ..old.clone()
     };
-    apply_entries(&mut contents, &delta.entries).map(|()| contents)
+    apply_entries(&mut contents, &delta.entries)?;
+    row_types::renew_received_views(&mut contents, old);
+    Ok(contents)
 }
 
 pub(super) fn apply_entries(

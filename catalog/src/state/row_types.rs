@@ -1,6 +1,7 @@
 //! The row types of relations, and what becomes of tables, indexes and types when a type gets a new
 //! definition. An object is stored with all the definitions of its types, so their size is limited.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use common::composites::{
@@ -8,6 +9,7 @@ use common::composites::{
 };
 use common::ids::Oid;
 use common::ranges::{RangeKind, RangeType};
+use common::tasks::stack;
 use common::type_aliases::TypeAlias;
 use common::types::{Scalar, SqlType};
 use common::user_types::{RelationType, UserType, UserTypeKind};
@@ -38,16 +40,18 @@ pub(crate) fn of_relation(contents: &Contents, oid: Oid) -> Option<RelationType>
     }
     let view = Arc::clone(contents.views.get(&oid)?);
     let schema = Arc::clone(contents.schemas.get(&view.schema)?);
-    // An earlier release has left a view with the types that it was created with.
-    let view = with_present_types(contents, &view).map_or(view, Arc::new);
     Some(RelationType::new(schema.name.clone(), view.name.clone(), move || {
         view_type(&view, &schema.name)
     }))
 }
 
-/// The row type of a table.
-pub(crate) fn of_table(contents: &Contents, table: &Table) -> Option<UserType> {
-    contents.schemas.get(&table.schema).map(|schema| table_type(table, &schema.name))
+/// Makes the present row type of a table or view.
+pub(crate) fn present_of_relation(contents: &Contents, oid: Oid) -> Option<UserType> {
+    if let Some(table) = contents.tables.get(&oid) {
+        return Some(table_type(table, &contents.schemas.get(&table.schema)?.name));
+    }
+    let view = contents.views.get(&oid)?;
+    Some(view_type(view, &contents.schemas.get(&view.schema)?.name))
 }
 
 fn table_type(table: &Table, schema: &str) -> UserType {
@@ -106,6 +110,9 @@ fn row_type(
 #[derive(Clone, Copy)]
 enum Renewed {
     Scalar(Scalar),
+    /// The fields of a row type have new types. An object gains no field by this, even if an earlier
+    /// release has left it with fewer than its view has: its keys are stored without them.
+    Fields(RowType),
     Alias(TypeAlias),
     Ranges(RangeKind),
 }
@@ -115,6 +122,7 @@ impl Renewed {
     fn candidates<T>(self, objects: &Collection<Oid, T>) -> Vec<(Oid, Arc<T>)> {
         let oid = match self {
             Self::Scalar(new) => new.oid(),
+            Self::Fields(new) => new.definition().oid,
             Self::Alias(new) => new.definition().oid,
             Self::Ranges(new) => Scalar::Range(new).oid(),
         };
@@ -129,6 +137,7 @@ impl Renewed {
             _ if self.is_of_inner_arrays(ty) => true,
             Self::Ranges(new) => ty.scalar.range_kind() == Some(new),
             Self::Scalar(new) => ty.scalar == new,
+            Self::Fields(new) => ty.scalar == Scalar::Row(new),
             Self::Alias(new) => ty.alias == Some(new),
         }
     }
@@ -153,6 +162,13 @@ impl Renewed {
                 }
             }
             Self::Scalar(new) => ty.scalar = new,
+            Self::Fields(new) => {
+                let mut row = new.definition().clone();
+                if let Scalar::Row(old) = ty.scalar {
+                    row.attributes.truncate(old.definition().attributes.len());
+                }
+                ty.scalar = Scalar::Row(RowType::intern(row));
+            }
             Self::Alias(new) => ty.alias = Some(new),
         }
     }
@@ -164,7 +180,7 @@ pub(crate) fn take_on(next: &mut Contents, changed: &UserType) -> Result<(), Cat
     if holds(changed.value_type().scalar, changed.oid) {
         return Err(CatalogError::MemberOfItself(changed.name.clone()));
     }
-    let mut waiting = match &changed.kind {
+    let waiting = match &changed.kind {
         UserTypeKind::Enum(of) => vec![Renewed::Scalar(Scalar::Enum(*of))],
         UserTypeKind::Composite(of) => vec![Renewed::Scalar(Scalar::Row(*of))],
         UserTypeKind::Range(of) | UserTypeKind::Multirange(of) => {
@@ -172,6 +188,46 @@ pub(crate) fn take_on(next: &mut Contents, changed: &UserType) -> Result<(), Cat
         }
         UserTypeKind::Domain(domain) => domain.alias.map(Renewed::Alias).into_iter().collect(),
     };
+    propagate(next, waiting);
+    Ok(())
+}
+
+/// Brings the types of views up to date, and those of the objects that contain their rows, as far
+/// as `next` differs from `old`. The releases up to format 14 store and send the types that a view
+/// was created with.
+pub(crate) fn renew_received_views(next: &mut Contents, old: &Contents) {
+    fn contained<T: Typed>(next: &Collection<Oid, T>, old: &Collection<Oid, T>) -> Vec<Oid> {
+        let types = next.differences(old).filter_map(|it| it.new).flat_map(|it| it.types());
+        types.filter_map(|ty| relation_of_row_type(ty.scalar.oid())).collect()
+    }
+    let row_types = next.tables.changed_keys(&old.tables).map(|table| row_type_oids(*table).0);
+    let types = next.types.changed_keys(&old.types).copied().chain(row_types);
+    let mut views: BTreeSet<Oid> = next.views.changed_keys(&old.views).copied().collect();
+    views.extend(types.flat_map(|ty| next.views.keys_of(Term::mentions(ty))));
+    views.extend(contained(&next.tables, &old.tables));
+    views.extend(contained(&next.types, &old.types));
+    views.extend(contained(&next.routines, &old.routines));
+    views.retain(|oid| next.views.contains_key(oid));
+    for oid in views {
+        renew_view(next, oid);
+        propagate(next, used_row_type(next, oid).into_iter().collect());
+    }
+}
+
+/// Returns the present row type of a relation, if other objects depend on it.
+fn used_row_type(contents: &Contents, relation: Oid) -> Option<Renewed> {
+    let row = contents.uses_row_type(relation).then(|| finite_row_type(contents, relation))?;
+    row.map(Renewed::Fields)
+}
+
+/// Returns the present row type of a relation, unless it contains itself and would grow with each
+/// renewal. An earlier release has accepted such views.
+fn finite_row_type(contents: &Contents, relation: Oid) -> Option<RowType> {
+    let row = present_of_relation(contents, relation)?.rows()?;
+    (!holds(Scalar::Row(row), row.definition().oid)).then_some(row)
+}
+
+fn propagate(next: &mut Contents, mut waiting: Vec<Renewed>) {
     while let Some(new) = waiting.pop() {
         renew_types(next, new, &mut waiting);
         renew_tables(next, new, &mut waiting);
@@ -179,7 +235,6 @@ pub(crate) fn take_on(next: &mut Contents, changed: &UserType) -> Result<(), Cat
         renew_indexes(next, new);
         renew_routines(next, new);
     }
-    Ok(())
 }
 
 /// Whether values of a type have those of another in them.
@@ -244,50 +299,46 @@ fn renew_tables(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
             table.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
             table.partitioning.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
         });
-        let used = next.tables.get(&table.oid).filter(|table| next.uses_row_type(table.oid));
-        waiting.extend(
-            used.and_then(|table| of_table(next, table)?.rows())
-                .map(|ty| Renewed::Scalar(Scalar::Row(ty))),
-        );
+        waiting.extend(used_row_type(next, table.oid));
     }
 }
 
 fn renew_views(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
-    for (oid, old) in new.candidates(&next.views) {
-        let Some(view) = with_present_types(next, &old) else { continue };
-        let schema = next.schemas.get(&view.schema).filter(|_| next.uses_row_type(oid));
-        let row = schema.map(|schema| view_type(&view, &schema.name).value_type().scalar);
-        // A row type that contains itself would grow with each round.
-        waiting.extend(row.filter(|row| !holds(*row, row.oid())).map(Renewed::Scalar));
-        next.views.insert(oid, view);
+    for (oid, _) in new.candidates(&next.views) {
+        if renew_view(next, oid) {
+            waiting.extend(used_row_type(next, oid));
+        }
     }
 }
 
-/// Returns a view with the present definitions of its columns' types, if it has others.
-fn with_present_types(contents: &Contents, view: &View) -> Option<View> {
-    let is_outdated = |ty: SqlType| version_of(present(contents, ty)) != version_of(ty);
-    view.columns.iter().any(|(_, ty)| is_outdated(*ty)).then(|| {
-        let mut view = view.clone();
-        view.columns.iter_mut().for_each(|(_, ty)| *ty = present(contents, *ty));
-        view
-    })
+/// Gives a view the present definitions of its columns' types, and returns whether it had others.
+fn renew_view(next: &mut Contents, oid: Oid) -> bool {
+    let Some(view) = next.views.get(&oid) else { return false };
+    let types: Vec<SqlType> = view.types().map(|ty| present(next, ty)).collect();
+    let is_outdated = view.types().map(version_of).ne(types.iter().copied().map(version_of));
+    if is_outdated {
+        next.views.edit(&oid, |view| {
+            view.columns.iter_mut().zip(types).for_each(|(column, ty)| column.1 = ty);
+        });
+    }
+    is_outdated
 }
 
 /// Returns a type with the present definitions of all that it consists of.
 fn present(contents: &Contents, ty: SqlType) -> SqlType {
     let oid = ty.scalar.oid();
-    let of_relation = || of_table(contents, contents.tables.get(&relation_of_row_type(oid)?)?);
-    let scalar = match ty.scalar {
+    let of_relation = || finite_row_type(contents, relation_of_row_type(oid)?);
+    let scalar = stack::guarded(|| match ty.scalar {
         Scalar::Array(_) => SqlType::array_of(present(contents, ty.element())).scalar,
         _ if let Some(own) = contents.types.get(&oid) => own.value_type().scalar,
-        Scalar::Row(_) if let Some(own) = of_relation() => own.value_type().scalar,
+        Scalar::Row(_) if let Some(own) = of_relation() => Scalar::Row(own),
         Scalar::Row(row) => {
             let mut row = row.definition().clone();
             row.attributes.iter_mut().for_each(|it| it.ty = present(contents, it.ty));
             Scalar::Row(RowType::intern(row))
         }
         other => other,
-    };
+    });
     SqlType { scalar, ..ty }
 }
 

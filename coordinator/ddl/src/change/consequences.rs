@@ -97,8 +97,12 @@ impl Consequences {
                 _ => false,
             };
         }
-        // A table's columns are the attributes of its row type.
-        if changes.iter().any(|it| matches!(it, Change::AlterType(_) | Change::AlterTable(_))) {
+        // A relation's columns are the attributes of its row type.
+        let may_change_type = |change: &Change| match change {
+            Change::PutView(view) => self.view.state().view(view.oid).is_some(),
+            other => matches!(other, Change::AlterType(_) | Change::AlterTable(_)),
+        };
+        if changes.iter().any(may_change_type) {
             let (committed, after) = (session.coordinator.state(), session.state());
             let mut tables = changed_tables(self.view.state(), &after);
             tables.retain(|table| has_outdated_keys(self.view.state(), &after, *table));

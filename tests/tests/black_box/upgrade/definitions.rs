@@ -146,3 +146,22 @@ fn no_tree_is_stored_before_every_node_can_read_it() {
         "1"
     );
 }
+
+#[test]
+fn stored_rows_of_views_get_their_present_types_and_keep_their_keys() {
+    let directory = unpack("format-14", "view_rows");
+    let labels = "SELECT p::text, to_json(n)::text, to_json(w)::text, a::text, first_row()::text \
+                  FROM copies";
+    let duplicate = "INSERT INTO keyed TABLE keyed ON CONFLICT DO NOTHING RETURNING 'duplicate'";
+    for change in ["ALTER VIEW plain RENAME TO other", "ALTER VIEW narrow RENAME a TO c", "SELECT"]
+    {
+        let partita = start(directory.path());
+        let mut client = Client::connect(partita.address()).unwrap();
+        assert_eq!(
+            run(&mut client, labels),
+            r#"(new)|{"plain":{"m":"new"}}|{"p":{"m":"new"}}|{(new)}|(new)"#
+        );
+        assert_eq!(run(&mut client, duplicate), "");
+        run(&mut client, change);
+    }
+}
