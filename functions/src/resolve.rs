@@ -49,7 +49,7 @@ use crate::typed_expr::{TypedExpr, type_list, type_word};
 
 pub use self::aggregates::{aggregate, is_aggregate, takes as aggregate_takes};
 pub use self::arrays::{Subscript, array_constructor, assign_subscript, subscript};
-pub use self::coercion::{assigned_value, assignment_cast, cast};
+pub use self::coercion::{assigned_value, assignment_cast, cast, text_cast};
 pub use self::coercion::{coerce, leave_open, read_literal, settle_unknown};
 pub use self::common_types::{CASE_WITH_ELSE, common_type, to_boolean, unify};
 pub use self::named_arguments::arrange as arrange_named_arguments;

@@ -25,9 +25,9 @@ pub(super) fn converted(
     let parameters = ParameterTypes::default();
     let cx = ExprContext { settings, parameters: &parameters };
     let through_text = || {
-        let text = resolve::cast(&cx, value.clone(), Scalar::Text.into(), CastContext::Explicit)?;
+        let text = resolve::text_cast(&cx, value.clone(), Scalar::Text.into())?;
         // An explicit cast would truncate the value to fit the modifier.
-        let read = resolve::cast(&cx, text, to.without_typmod(), CastContext::Explicit)?;
+        let read = resolve::text_cast(&cx, text, to.without_typmod())?;
         resolve::cast(&cx, read, to, CastContext::Assignment)
     };
     let cast =

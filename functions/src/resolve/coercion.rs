@@ -42,6 +42,14 @@ pub fn cast(
     Ok(if context == CastContext::Explicit { cast } else { canonical(cast) })
 }
 
+/// Converts to or from text by the type's own output or input, whatever cast a user has defined.
+pub fn text_cast(cx: &ExprContext<'_>, expr: TypedExpr, to: SqlType) -> Result<TypedExpr> {
+    match cx.casts().find(expr.ty, to) {
+        Some(_) => built_in(cx, expr, to, CastContext::Explicit),
+        None => cast(cx, expr, to, CastContext::Explicit),
+    }
+}
+
 /// Casts an expression; a numeric without modifier may come out in any form.
 pub fn coerce(
     cx: &ExprContext<'_>,

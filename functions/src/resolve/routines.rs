@@ -151,15 +151,14 @@ pub fn choose(
     let mut ways = Vec::new();
     // Of those that differ by a domain only, the first one wins.
     let others = |routine: &Routine| {
-        routine
-            .parameters
-            .iter()
-            .zip(types)
-            .filter(|(parameter, ty)| !parameter.is_called(**ty))
-            .count()
+        let repeated = routine.parameters.last().into_iter().cycle();
+        let given = routine.parameters.iter().chain(repeated).zip(types);
+        given.filter(|(parameter, ty)| !parameter.is_called(**ty)).count()
     };
+    // The routines come in the order of the search path, which counts before VARIADIC does.
+    let place = |routine: &Routine| routines.iter().position(|it| it.schema == routine.schema);
     let mut routines: Vec<&Arc<Routine>> = routines.iter().collect();
-    routines.sort_by_key(|routine| (routine.is_variadic, others(routine)));
+    routines.sort_by_cached_key(|it| (others(it), place(it), it.is_variadic));
     // Where arguments have names, none are gathered into an array.
     for routine in
         routines.into_iter().filter(|routine| !routine.is_variadic || variadic || names.is_empty())

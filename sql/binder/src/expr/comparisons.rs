@@ -153,11 +153,15 @@ impl Binder<'_> {
         for item in list {
             items.push(self.right_side(&value, item, env)?);
         }
-        let is_user_defined =
-            |run: &[Expr]| !matches!(self.user_operator(&equal, &[value.ty, run[0].ty]), Ok(None));
-        let is_built_in = !items.chunk_by(|one, next| one.ty == next.ty).any(is_user_defined);
+        let list_type = self.list_type(&value, &items);
+        let compared_as = |item: &Expr| list_type.filter(|_| !varies(item)).unwrap_or(item.ty);
+        let is_user_defined = |run: &[Expr]| {
+            !matches!(self.user_operator(&equal, &[value.ty, compared_as(&run[0])]), Ok(None))
+        };
+        let is_built_in =
+            !items.chunk_by(|one, next| compared_as(one) == compared_as(next)).any(is_user_defined);
         let mut parts = Vec::new();
-        if let Some(ty) = self.list_type(&value, &items).filter(|_| is_built_in) {
+        if let Some(ty) = list_type.filter(|_| is_built_in) {
             let others = items.extract_if(.., |item| varies(item)).collect();
             let mut items = std::mem::replace(&mut items, others);
             items.iter_mut().try_for_each(|item| self.convert(item, ty))?;
