@@ -195,9 +195,7 @@ fn check_subtype(subtype: SqlType) -> Result<(), Report> {
             format!("range subtype cannot be {}", subtype.plain_name()),
         ));
     }
-    if schema::built_in::operator_classes::default_of("btree", subtype).is_none()
-        && !subtype.scalar.is_row()
-    {
+    if schema::built_in::operator_classes::default_of("btree", subtype).is_none() {
         let message = format!(
             "data type {} has no default operator class for access method \"btree\"",
             subtype.plain_name()

@@ -64,6 +64,7 @@ fn stored_as(scalar: Scalar) -> Scalar {
     match scalar {
         Scalar::Varchar => Scalar::Text,
         Scalar::Cidr => Scalar::Inet,
+        Scalar::Row(_) => Scalar::Record,
         object_name!() => Scalar::Oid,
         other => other,
     }
