@@ -200,8 +200,10 @@ impl Printer<'_> {
         let SessionSettings { routines, search_path, .. } = self.settings;
         let Some(routine) = routines.by_oid(oid) else { return oid.to_string() };
         let name = quote_ident(&routine.name);
-        let is_found =
-            routines.named(search_path, None, &routine.name).iter().any(|it| it.oid == oid);
+        // A variadic function may take the calls of those in later schemas.
+        let is_found = (routines.named(search_path, None, &routine.name).iter())
+            .take_while(|it| !it.is_variadic || it.schema == routine.schema)
+            .any(|it| it.oid == oid);
         if is_found { name } else { format!("{}.{name}", quote_ident(&routine.schema)) }
     }
 

@@ -154,17 +154,30 @@ impl Binder<'_> {
             items.push(self.right_side(&value, item, env)?);
         }
         let list_type = self.list_type(&value, &items);
+        if let Some(ty) = list_type {
+            let mut listed = items.iter_mut().filter(|item| !varies(item));
+            listed.try_for_each(|item| self.convert(item, ty))?;
+        }
+        let unequal = OperatorName::bare("<>");
         let compared_as = |item: &Expr| list_type.filter(|_| !varies(item)).unwrap_or(item.ty);
-        let is_user_defined = |run: &[Expr]| {
-            !matches!(self.user_operator(&equal, &[value.ty, compared_as(&run[0])]), Ok(None))
+        let mut types: Vec<SqlType> = items.iter().map(compared_as).collect();
+        types.dedup_by_key(|ty| (*ty, ty.alias_oid()));
+        let is_user_defined = |name: &OperatorName| {
+            types.iter().any(|ty| !matches!(self.user_operator(name, &[value.ty, *ty]), Ok(None)))
         };
-        let is_built_in =
-            !items.chunk_by(|one, next| compared_as(one) == compared_as(next)).any(is_user_defined);
+        let is_built_in = !(is_user_defined(&equal) || negated && is_user_defined(&unequal));
         let mut parts = Vec::new();
+        if negated && !is_built_in {
+            for item in items {
+                // Earlier releases accept NOT IN for types that have only a user-defined `=`.
+                let by = |name| self.compare(self.repeated(&value)?, name, self.repeated(&item)?);
+                parts.push(by(&unequal).or_else(|_| by(&equal).map(|it| it.negated_if(true)))?);
+            }
+            return Ok(Expr::connected(false, parts));
+        }
         if let Some(ty) = list_type.filter(|_| is_built_in) {
             let others = items.extract_if(.., |item| varies(item)).collect();
-            let mut items = std::mem::replace(&mut items, others);
-            items.iter_mut().try_for_each(|item| self.convert(item, ty))?;
+            let items = std::mem::replace(&mut items, others);
             let mut pair = [self.repeated(&value)?, Expr::constant(Datum::Null, ty)];
             self.built_in_operator("=", &mut pair)?;
             let (value, compared) = (Box::new(pair[0].take()), Box::new(pair[1].ty));
@@ -173,12 +186,7 @@ impl Binder<'_> {
         for item in items {
             parts.push(self.compare(self.repeated(&value)?, &equal, item)?);
         }
-        // NOT IN is printed with `<>`, which a user-defined `=` need not have beside it.
-        Ok(if negated && is_built_in {
-            Expr::boolean(Kind::NotIn(parts))
-        } else {
-            Expr::connected(true, parts).negated_if(negated)
-        })
+        Ok(if negated { Expr::boolean(Kind::NotIn(parts)) } else { Expr::connected(true, parts) })
     }
 
     /// The type of that list, if there is one.
