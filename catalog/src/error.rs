@@ -80,6 +80,8 @@ pub enum CatalogError {
     OutOfIds,
     #[error("composite type {0} cannot be made a member of itself")]
     MemberOfItself(String),
+    #[error("changing the stored row type of view \"{0}\" needs all nodes to run this release")]
+    ViewFieldsDuringUpgrade(String),
     #[error("the types of \"{0}\" are nested too deeply, or have too many parts")]
     TooComplexTypes(String),
     #[error("a transaction is committing its schema changes")]
@@ -152,9 +154,11 @@ impl SqlError for CatalogError {
             Self::Stale { .. } | Self::Preparing | Self::Discarded | Self::ChangedGroup(_) => {
                 SqlState::SERIALIZATION_FAILURE
             }
-            Self::NoWorkers | Self::OldWorker(_) | Self::NotNew | Self::Restoring(_) => {
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
-            }
+            Self::NoWorkers
+            | Self::OldWorker(_)
+            | Self::ViewFieldsDuringUpgrade(_)
+            | Self::NotNew
+            | Self::Restoring(_) => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             Self::TooSlow(_) | Self::ForgottenProposal => SqlState::CONNECTION_FAILURE,
             Self::Malformed(_) => SqlState::INTERNAL_ERROR,
             Self::Io { source, .. }

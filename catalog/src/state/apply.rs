@@ -61,6 +61,7 @@ pub(crate) fn apply_all<'a>(
         altered.into_iter().try_for_each(|oid| pass_on_type(next, oid))?;
     }
     row_types::check_extents(next, &start)?;
+    row_types::check_view_fields(next, &start)?;
     statistics::forget_dropped(next, &start);
     if drops {
         roles::forget_dropped(next, &start);
@@ -350,8 +351,10 @@ fn drop_comment(next: &mut Contents, object: Oid, attnum: i16) {
 fn put_view(next: &mut Contents, view: &View) -> Result<(), CatalogError> {
     require(next.schemas.contains_key(&view.schema), view.schema)?;
     check_name(next, view.schema, &view.name, view.oid)?;
-    let is_replaced = next.views.insert(view.oid, view.clone()).is_some();
-    if is_replaced { pass_on_type(next, view.oid) } else { Ok(()) }
+    match next.views.insert(view.oid, view.clone()) {
+        Some(old) if row_types::is_other_row_type(&old, view) => pass_on_type(next, view.oid),
+        _ => Ok(()),
+    }
 }
 
 fn put_routine(next: &mut Contents, routine: &Routine) -> Result<(), CatalogError> {

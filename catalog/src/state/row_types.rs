@@ -1,7 +1,7 @@
 //! The row types of relations, and what becomes of tables, indexes and types when a type gets a new
 //! definition. An object is stored with all the definitions of its types, so their size is limited.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use common::composites::{
@@ -15,6 +15,8 @@ use common::types::{Scalar, SqlType};
 use common::user_types::{RelationType, UserType, UserTypeKind};
 use types::text::quoting::quote_ident as quote;
 
+use self::legacy::in_shape;
+pub(crate) use self::legacy::{check_view_fields, renew_received_views};
 use crate::error::CatalogError;
 use crate::objects::routines::{Routine, RoutineType};
 use crate::objects::{IndexScope, Table, View};
@@ -22,6 +24,8 @@ use crate::state::changes::Change;
 use crate::state::collection::{Collection, Difference};
 use crate::state::contents::Contents;
 use crate::state::terms::Term;
+
+mod legacy;
 
 /// A row in a row takes four levels of MessagePack, of which 1,024 can be read.
 const LEVELS_MAX: usize = 240;
@@ -110,24 +114,26 @@ fn row_type(
 #[derive(Clone, Copy)]
 enum Renewed {
     Scalar(Scalar),
-    /// The fields of a row type have new types. An object gains no field by this, even if an earlier
-    /// release has left it with fewer than its view has: its keys are stored without them.
-    Fields(RowType),
+    /// Objects take the enum labels inside this row type, but keep their [fields](in_shape).
+    Labels(RowType),
     Alias(TypeAlias),
     Ranges(RangeKind),
 }
 
 impl Renewed {
-    /// The objects that may be of the type, or have a part of it.
-    fn candidates<T>(self, objects: &Collection<Oid, T>) -> Vec<(Oid, Arc<T>)> {
-        let oid = match self {
+    fn oid(self) -> Oid {
+        match self {
             Self::Scalar(new) => new.oid(),
-            Self::Fields(new) => new.definition().oid,
+            Self::Labels(new) => new.definition().oid,
             Self::Alias(new) => new.definition().oid,
             Self::Ranges(new) => Scalar::Range(new).oid(),
-        };
+        }
+    }
+
+    /// The objects that may be of the type, or have a part of it.
+    fn candidates<T>(self, objects: &Collection<Oid, T>) -> Vec<(Oid, Arc<T>)> {
         objects
-            .keys_of(Term::mentions(oid))
+            .keys_of(Term::mentions(self.oid()))
             .filter_map(|key| Some((*key, Arc::clone(objects.get(key)?))))
             .collect()
     }
@@ -137,13 +143,20 @@ impl Renewed {
             _ if self.is_of_inner_arrays(ty) => true,
             Self::Ranges(new) => ty.scalar.range_kind() == Some(new),
             Self::Scalar(new) => ty.scalar == new,
-            Self::Fields(new) => ty.scalar == Scalar::Row(new),
+            Self::Labels(new) => ty.scalar == Scalar::Row(new),
             Self::Alias(new) => ty.alias == Some(new),
         }
     }
 
     fn is_of_inner_arrays(self, ty: SqlType) -> bool {
         matches!(ty.scalar, Scalar::Array(_)) && self.is_of(ty.element())
+    }
+
+    /// Whether a type would get another definition.
+    fn changes(self, ty: SqlType) -> bool {
+        let mut given = ty;
+        self.give(&mut given);
+        version_of(given) != version_of(ty)
     }
 
     fn give(self, ty: &mut SqlType) {
@@ -162,13 +175,7 @@ impl Renewed {
                 }
             }
             Self::Scalar(new) => ty.scalar = new,
-            Self::Fields(new) => {
-                let mut row = new.definition().clone();
-                if let Scalar::Row(old) = ty.scalar {
-                    row.attributes.truncate(old.definition().attributes.len());
-                }
-                ty.scalar = Scalar::Row(RowType::intern(row));
-            }
+            Self::Labels(new) => *ty = in_shape(*ty, SqlType { scalar: Scalar::Row(new), ..*ty }),
             Self::Alias(new) => ty.alias = Some(new),
         }
     }
@@ -188,36 +195,14 @@ pub(crate) fn take_on(next: &mut Contents, changed: &UserType) -> Result<(), Cat
         }
         UserTypeKind::Domain(domain) => domain.alias.map(Renewed::Alias).into_iter().collect(),
     };
-    propagate(next, waiting);
+    propagate(next, waiting, |new| new);
     Ok(())
-}
-
-/// Brings the types of views up to date, and those of the objects that contain their rows, as far
-/// as `next` differs from `old`. The releases up to format 14 store and send the types that a view
-/// was created with.
-pub(crate) fn renew_received_views(next: &mut Contents, old: &Contents) {
-    fn contained<T: Typed>(next: &Collection<Oid, T>, old: &Collection<Oid, T>) -> Vec<Oid> {
-        let types = next.differences(old).filter_map(|it| it.new).flat_map(|it| it.types());
-        types.filter_map(|ty| relation_of_row_type(ty.scalar.oid())).collect()
-    }
-    let row_types = next.tables.changed_keys(&old.tables).map(|table| row_type_oids(*table).0);
-    let types = next.types.changed_keys(&old.types).copied().chain(row_types);
-    let mut views: BTreeSet<Oid> = next.views.changed_keys(&old.views).copied().collect();
-    views.extend(types.flat_map(|ty| next.views.keys_of(Term::mentions(ty))));
-    views.extend(contained(&next.tables, &old.tables));
-    views.extend(contained(&next.types, &old.types));
-    views.extend(contained(&next.routines, &old.routines));
-    views.retain(|oid| next.views.contains_key(oid));
-    for oid in views {
-        renew_view(next, oid);
-        propagate(next, used_row_type(next, oid).into_iter().collect());
-    }
 }
 
 /// Returns the present row type of a relation, if other objects depend on it.
 fn used_row_type(contents: &Contents, relation: Oid) -> Option<Renewed> {
     let row = contents.uses_row_type(relation).then(|| finite_row_type(contents, relation))?;
-    row.map(Renewed::Fields)
+    row.map(Scalar::Row).map(Renewed::Scalar)
 }
 
 /// Returns the present row type of a relation, unless it contains itself and would grow with each
@@ -227,14 +212,26 @@ fn finite_row_type(contents: &Contents, relation: Oid) -> Option<RowType> {
     (!holds(Scalar::Row(row), row.definition().oid)).then_some(row)
 }
 
-fn propagate(next: &mut Contents, mut waiting: Vec<Renewed>) {
-    while let Some(new) = waiting.pop() {
-        renew_types(next, new, &mut waiting);
-        renew_tables(next, new, &mut waiting);
-        renew_views(next, new, &mut waiting);
-        renew_indexes(next, new);
-        renew_routines(next, new);
+/// Gives out new definitions, each as `adapted` returns it, and then those that this causes. A
+/// round takes only the last one of each type, so shared parts do not multiply the work.
+fn propagate(next: &mut Contents, mut waiting: Vec<Renewed>, adapted: fn(Renewed) -> Renewed) {
+    while !waiting.is_empty() {
+        let round: BTreeMap<Oid, Renewed> = waiting.drain(..).map(|new| (new.oid(), new)).collect();
+        for new in round.into_values().map(adapted) {
+            renew_types(next, new, &mut waiting);
+            renew_tables(next, new, &mut waiting);
+            renew_views(next, new, &mut waiting);
+            renew_indexes(next, new);
+            renew_routines(next, new);
+        }
     }
+}
+
+/// Whether the replacement of a view has a row type to pass on.
+pub(crate) fn is_other_row_type(old: &View, new: &View) -> bool {
+    let row = row_type_oids(old.oid).0;
+    let is_endless = || old.types().any(|ty| ty.scalar.oid() == row || holds(ty.scalar, row));
+    (old.schema, &old.name, &old.columns) != (new.schema, &new.name, &new.columns) && !is_endless()
 }
 
 /// Whether values of a type have those of another in them.
@@ -260,7 +257,7 @@ fn renew_types(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
                 UserTypeKind::Domain(domain)
             }
             (UserTypeKind::Composite(of), _)
-                if of.definition().visible().any(|(_, a)| new.is_of(a.ty)) =>
+                if of.definition().visible().any(|(_, a)| new.changes(a.ty)) =>
             {
                 let mut definition = of.definition().clone();
                 definition.attributes.iter_mut().for_each(|attribute| new.give(&mut attribute.ty));
@@ -299,7 +296,9 @@ fn renew_tables(next: &mut Contents, new: Renewed, waiting: &mut Vec<Renewed>) {
             table.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
             table.partitioning.key.columns.iter_mut().for_each(|column| new.give(&mut column.ty));
         });
-        waiting.extend(used_row_type(next, table.oid));
+        if table.types().any(|ty| new.changes(ty)) {
+            waiting.extend(used_row_type(next, table.oid));
+        }
     }
 }
 

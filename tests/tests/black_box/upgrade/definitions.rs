@@ -162,6 +162,24 @@ fn stored_rows_of_views_get_their_present_types_and_keep_their_keys() {
             r#"(new)|{"plain":{"m":"new"}}|{"p":{"m":"new"}}|{(new)}|(new)"#
         );
         assert_eq!(run(&mut client, duplicate), "");
+        assert_eq!(run(&mut client, "SELECT old_name()"), "1");
         run(&mut client, change);
     }
+}
+
+/// The catalog still knows the second worker by its old release.
+#[test]
+fn a_stored_row_type_of_a_view_changes_only_when_every_node_follows_it() {
+    let directory = unpack("format-14", "cluster-stopped");
+    let cluster = Cluster::start(directory.path(), 1).unwrap();
+    let mut client = Client::connect(cluster.address()).unwrap();
+    run(&mut client, "BEGIN; CREATE VIEW v AS SELECT 1 a; CREATE TYPE holder AS (v v); COMMIT");
+    let replacement = "CREATE OR REPLACE VIEW v AS SELECT 1 a, 2 b";
+    let error = client.execute(replacement).err().unwrap();
+    assert!(error.to_string().contains("needs all nodes"), "{error}");
+    drop(cluster);
+    let cluster = Cluster::start(directory.path(), 2).unwrap();
+    let mut client = Client::connect(cluster.address()).unwrap();
+    run(&mut client, replacement);
+    assert_eq!(run(&mut client, "SELECT (ROW(v)::holder).v.b FROM v"), "2");
 }
