@@ -17,7 +17,7 @@ use crate::conversion::{convert, with_element};
 use crate::evaluate::in_sql;
 use crate::interpreter::Interpreter;
 use crate::names::not_assigned;
-use crate::slots::row_shapes::is_dropped;
+use crate::slots::row_shapes::{is_dropped, renew_records};
 use crate::slots::{Shape, Slot};
 
 impl Interpreter<'_> {
@@ -63,6 +63,11 @@ impl Interpreter<'_> {
                 Some(shape),
                 Some(row.unwrap_or_else(|| vec![Datum::Null; columns.len()])),
             );
+            if columns.iter().any(|it| it.ty.scalar.is_row() || it.ty.scalar.is_made()) {
+                // A type may have changed since the query of a loop or a cursor began.
+                let view = self.session.view();
+                renew_records(&mut self.slots[variable.0], view.state().user_types())?;
+            }
             return Ok(());
         }
         let Shape::Row(Some(shape)) = self.declared_shape(variable) else {

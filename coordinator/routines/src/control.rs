@@ -65,7 +65,7 @@ impl Interpreter<'_> {
     async fn run_from(&mut self, at: &mut Position<'_>) -> Result<Flow, Report> {
         loop {
             self.step().await;
-            self.renew_rows();
+            self.renew_rows()?;
             let Some((statement, rest)) = at.rest.split_first() else {
                 let Some(frame) = at.frames.last_mut() else { return Ok(Flow::Next) };
                 at.statement = frame.statement;

@@ -7,6 +7,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
+use common::user_types::UserTypes;
 use executor::session::SessionState;
 use executor::transaction_control;
 use futures::future::BoxFuture;
@@ -37,6 +38,8 @@ pub(crate) struct Interpreter<'s> {
     pub(super) expressions: CurrentExpressions,
     /// The generation of those in which the variables' row types were last checked.
     pub(super) rows_generation: u64,
+    /// The anonymous rows in the variables were last renewed with these types.
+    pub(super) records_types: Option<Arc<UserTypes>>,
     /// The rows of the loops that are running, the innermost last.
     pub(super) loops: Vec<LoopRows>,
     /// While a loop's query starts: how many of its rows are wanted at first.
@@ -86,6 +89,7 @@ impl<'s> Interpreter<'s> {
             session,
             expressions: CurrentExpressions::new(instance.program.fragments),
             rows_generation: 0,
+            records_types: None,
             loops: Vec::new(),
             pace: None,
             steps: 0,

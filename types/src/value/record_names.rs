@@ -53,6 +53,35 @@ pub fn carrying(value: &Datum, ty: SqlType) -> Result<Datum, ValueError> {
     }
 }
 
+/// Gives the anonymous rows in a value of type `ty` the versions of their types that `present`
+/// returns.
+pub fn renew(
+    value: &mut Datum,
+    ty: SqlType,
+    present: &dyn Fn(SqlType) -> SqlType,
+) -> Result<(), ValueError> {
+    *value = match &*value {
+        Datum::Array(rows) if is_anonymous(ty) => Datum::Array(rows.try_map(|row| {
+            let mut row = row.clone();
+            renew(&mut row, ty.element(), present).map(|()| row)
+        })?),
+        Datum::Bytea(row) if is_anonymous(ty) => {
+            let mut columns = record_text::columns(row)?;
+            for (ty, value) in &mut columns {
+                stack::guarded(|| renew(value, *ty, present))?;
+            }
+            let renewed = record_text::anonymous(&columns)?;
+            let types = columns.iter().map(|(ty, _)| present(*ty));
+            Datum::Bytea(match carried_names(row) {
+                Some(names) => with_names(&renewed, names.into_iter().zip(types)),
+                None => renewed,
+            })
+        }
+        _ => return Ok(()),
+    };
+    Ok(())
+}
+
 /// Whether anonymous rows of type `from` would get other names, or lose the versions of their
 /// types, if they were read as `to`.
 pub fn differ(from: SqlType, to: SqlType) -> bool {

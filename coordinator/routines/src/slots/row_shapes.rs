@@ -1,15 +1,21 @@
-//! Variables of a named row type, whose definition may change while a program runs.
+//! Variables of a user-defined type, whose definition may change while a program runs.
 //!
 //! Such a variable follows its type. Its values stay with their columns, which are identified by
 //! their positions among all attributes, dropped ones included.
 
+use std::sync::Arc;
+
 use binder::expr::type_name::sql_type;
-use common::composites::{RowDefinition, RowType, relation_of_row_type};
+use common::composites::{RowDefinition, RowType, relation_of_row_type, version_of};
 use common::datum::Datum;
+use common::error::{Report, SqlError};
+use common::tasks::stack;
 use common::types::{Scalar, SqlType};
+use common::user_types::UserTypes;
 use compiler::bound::OutputColumn;
 use executor::session::SessionState;
 use plpgsql::tree::VariableId;
+use types::value::record_names;
 
 use crate::interpreter::Interpreter;
 use crate::slots::{Shape, Slot};
@@ -17,11 +23,20 @@ use crate::slots::{Shape, Slot};
 impl Interpreter<'_> {
     /// Gives the variables the present definitions of their types, if these may have changed.
     #[inline]
-    pub(crate) fn renew_rows(&mut self) {
+    pub(crate) fn renew_rows(&mut self) -> Result<(), Report> {
         let generation = self.expressions.generation();
-        if std::mem::replace(&mut self.rows_generation, generation) != generation {
-            self.slots.iter_mut().for_each(|slot| renew(slot, self.session));
+        if std::mem::replace(&mut self.rows_generation, generation) == generation {
+            return Ok(());
         }
+        self.slots.iter_mut().for_each(|slot| renew(slot, self.session));
+        let view = self.session.view();
+        let types = view.state().user_types();
+        // Records can be large, so they are only read after a change of some type.
+        if self.records_types.as_ref() != Some(types) {
+            self.records_types = Some(Arc::clone(types));
+            self.slots.iter_mut().try_for_each(|slot| renew_records(slot, types))?;
+        }
+        Ok(())
     }
 
     /// What a variable is declared to hold, by the present definition of its type.
@@ -59,8 +74,69 @@ fn newer(row: RowType, session: &SessionState) -> Option<RowType> {
 }
 
 fn current_type(ty: SqlType, session: &SessionState) -> SqlType {
-    let Scalar::Row(row) = ty.scalar else { return ty };
-    newer(row, session).map_or(ty, |now| SqlType { scalar: Scalar::Row(now), ..ty })
+    let scalar = match ty.scalar {
+        Scalar::Row(row) => Scalar::Row(newer(row, session).unwrap_or(row)),
+        other if other.is_made() => present(ty, session.view().state().user_types()).scalar,
+        other => other,
+    };
+    SqlType { scalar, ..ty }
+}
+
+/// Returns the present version of a type. One that was dropped stays as it is, and so does a row
+/// type whose values would be misread.
+fn present(ty: SqlType, types: &UserTypes) -> SqlType {
+    let scalar = match ty.scalar {
+        other if !other.is_made() => other,
+        Scalar::Array(_) => SqlType::array_of(present(ty.element(), types)).scalar,
+        Scalar::Row(row) if row.definition().is_anonymous() => {
+            Scalar::Row(stack::guarded(|| with_present_columns(row, types)))
+        }
+        old => match (old, types.value_type(old.oid()).map(|now| now.scalar)) {
+            (Scalar::Row(row), Some(Scalar::Row(now))) if !fits(row, now) => old,
+            (_, now) => now.unwrap_or(old),
+        },
+    };
+    SqlType { scalar, ..ty }
+}
+
+/// Whether a newer version of a row type has the columns of an older one, with the same types.
+fn fits(old: RowType, new: RowType) -> bool {
+    let kept = |at: usize| new.definition().attributes.get(at);
+    old.definition().visible().all(|(at, old)| {
+        kept(at)
+            .is_some_and(|new| new.dropped || new.ty.without_typmod() == old.ty.without_typmod())
+    })
+}
+
+/// Returns an anonymous row type with the present versions of its columns' types.
+fn with_present_columns(row: RowType, types: &UserTypes) -> RowType {
+    let mut renewed = None;
+    for (at, attribute) in row.definition().visible() {
+        let now = present(attribute.ty, types);
+        if version_of(now) != version_of(attribute.ty) {
+            renewed.get_or_insert_with(|| row.definition().clone()).attributes[at].ty = now;
+        }
+    }
+    renewed.map_or(row, RowType::intern)
+}
+
+/// Gives the anonymous rows in a variable the present versions of the types inside them.
+pub(crate) fn renew_records(slot: &mut Slot, types: &UserTypes) -> Result<(), Report> {
+    let renew_value = |value: &mut Datum, ty: SqlType| {
+        record_names::renew(value, ty, &|ty| present(ty, types)).map_err(|error| error.report())
+    };
+    match slot {
+        Slot::Value(ty, value) => {
+            *ty = present(*ty, types);
+            renew_value(value, *ty)
+        }
+        Slot::Row(Some(row), values) if row.definition().is_anonymous() => {
+            *row = with_present_columns(*row, types);
+            let mut columns = values.iter_mut().flatten().zip(&row.definition().attributes);
+            columns.try_for_each(|(value, attribute)| renew_value(value, attribute.ty))
+        }
+        Slot::Row(..) => Ok(()),
+    }
 }
 
 fn renew(slot: &mut Slot, session: &SessionState) {
