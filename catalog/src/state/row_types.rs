@@ -513,7 +513,7 @@ mod legacy {
     pub(crate) fn renew_received_views(next: &mut Contents, old: &Contents) {
         fn contained<T: Typed>(next: &Collection<Oid, T>, old: &Collection<Oid, T>) -> Vec<Oid> {
             let types = next.differences(old).filter_map(|it| it.new).flat_map(|it| it.types());
-            types.filter_map(|ty| relation_of_row_type(ty.scalar.oid())).collect()
+            types.flat_map(with_parts).filter_map(|ty| relation_of_row_type(ty.oid())).collect()
         }
         let row_types = next.tables.changed_keys(&old.tables).map(|table| row_type_oids(*table).0);
         let types = next.types.changed_keys(&old.types).copied().chain(row_types);
@@ -532,10 +532,21 @@ mod legacy {
         }
     }
 
+    /// Returns a type, and those of its fields, bounds or inner arrays.
+    fn with_parts(ty: SqlType) -> Vec<Scalar> {
+        let mut all = vec![ty.scalar];
+        match ty.scalar {
+            Scalar::Row(row) => all.extend(row.definition().visible().map(|(_, it)| it.ty.scalar)),
+            Scalar::Range(kind) | Scalar::Multirange(kind) => all.push(kind.element().scalar),
+            Scalar::Array(of) => all.push(of.definition().base.scalar),
+            _ => {}
+        }
+        all
+    }
+
     /// Returns the version `new` of a type with just the fields of the version `old`, at every
-    /// level.
-    /// Keys consist of the fields, so only a statement, which rewrites the keys, may change those.
-    /// Their names stay too, because the bodies of routines may have them as text.
+    /// level. Keys consist of the fields, so only a statement, which rewrites the keys, may change
+    /// those. Their names stay too, because the bodies of routines may have them as text.
     pub(super) fn in_shape(old: SqlType, new: SqlType) -> SqlType {
         if old != new || version_of(old) == version_of(new) {
             return old;
