@@ -3,9 +3,11 @@
 //! An exact match wins. Else the candidates that the arguments cast to implicitly are narrowed
 //! down, by the number of exact matches, then of preferred types; open arguments then count for
 //! strings, or for the type category that all candidates agree on, or for the type of the arguments
-//! that are decided.
+//! that are decided. A parameter of a domain only counts in an exact match of all arguments.
 
 use common::datum::Datum;
+use common::ids::Oid;
+use common::type_aliases::REFCURSOR;
 use common::types::{Scalar, SqlType};
 
 use crate::casts::paths;
@@ -37,10 +39,31 @@ impl Candidate {
         Self { definition, args, spreads: false }
     }
 
+    /// Whether it takes just these arguments. A domain differs from its base type here.
+    pub(crate) fn has_args(&self, args: &[ArgType]) -> bool {
+        self.args == args && self.args.iter().map(domain_of).eq(args.iter().map(domain_of))
+    }
+
     /// Whether the last argument may be an array of anything.
     pub(crate) fn takes_any_array(&self) -> bool {
         self.spreads && self.args.last() == Some(&ArgType::Any)
     }
+}
+
+/// Returns the domain of a parameter, or of its elements.
+fn domain_of(arg: &ArgType) -> Option<Oid> {
+    match arg {
+        ArgType::Exact(ty) if ty.alias != REFCURSOR.alias => ty.alias.map(|_| ty.oid()),
+        _ => None,
+    }
+}
+
+/// Whether a parameter has the type of an argument whose domain is reduced to its base type. An
+/// array of a domain is not reduced.
+fn is_base_of(arg: ArgType, input: SqlType) -> bool {
+    let is_kept =
+        |domain| input.is_array && !input.is_domain_over_arrays() && domain == input.oid();
+    arg == ArgType::Exact(input) && domain_of(&arg).is_none_or(is_kept)
 }
 
 /// What selection answers.
@@ -66,6 +89,33 @@ pub(crate) fn select_among(
     others: Vec<Candidate>,
     inputs: &[SqlType],
 ) -> Selection {
+    or_by_base_types(others, |others| select_function(made, definitions, others, inputs))
+}
+
+/// Selects among candidates. If their domains make a call ambiguous, their base types decide,
+/// because earlier releases accept such calls.
+fn or_by_base_types(
+    mut candidates: Vec<Candidate>,
+    select: impl Fn(&[Candidate]) -> Selection,
+) -> Selection {
+    let selection = select(&candidates);
+    if !matches!(selection, Selection::Ambiguous) {
+        return selection;
+    }
+    for arg in candidates.iter_mut().flat_map(|it| &mut it.args) {
+        if let ArgType::Exact(ty) = arg {
+            *ty = ty.without_alias();
+        }
+    }
+    select(&candidates)
+}
+
+fn select_function(
+    made: &UserCasts,
+    definitions: &[&'static Definition],
+    others: &[Candidate],
+    inputs: &[SqlType],
+) -> Selection {
     let inputs: Vec<SqlType> = inputs.iter().map(|ty| ty.without_typmod()).collect();
     if let Some(exact) = definitions.iter().find(|it| !it.variadic && takes_just(it, &inputs)) {
         return Selection::Found(Candidate::of(exact, exact.args.clone()));
@@ -74,14 +124,13 @@ pub(crate) fn select_among(
         .iter()
         .filter_map(|d| spread(d, inputs.len()))
         .partition(|c| c.definition.variadic);
-    for other in variadic.into_iter().chain(others) {
-        if !spread.iter().any(|known| known.args == other.args) {
+    for other in variadic.into_iter().chain(others.iter().cloned()) {
+        if !spread.iter().any(|known| known.has_args(&other.args)) {
             spread.push(other);
         }
     }
-    if let Some(exact) =
-        spread.iter().find(|c| c.args.iter().zip(&inputs).all(|(a, i)| *a == ArgType::Exact(*i)))
-    {
+    let given: Vec<ArgType> = inputs.iter().copied().map(ArgType::Exact).collect();
+    if let Some(exact) = spread.iter().find(|it| it.has_args(&given)) {
         return Selection::Found(exact.clone());
     }
     let fitting: Vec<Candidate> =
@@ -147,21 +196,28 @@ pub(crate) fn select_operator_among(
     others: Vec<Candidate>,
     inputs: &[SqlType],
 ) -> Selection {
-    let open = |ty: &SqlType| is_open(*ty);
-    if let [left, right] = inputs
-        && open(left) != open(right)
-    {
-        let known = if open(left) { *right } else { *left }.without_typmod();
-        let is_exact =
-            |args: &[ArgType]| args.len() == 2 && args.iter().all(|a| *a == ArgType::Exact(known));
-        if let Some(definition) = definitions.iter().find(|d| is_exact(&d.args)) {
-            return Selection::Found(Candidate::of(definition, definition.args.clone()));
-        }
-        if let Some(other) = others.iter().find(|other| is_exact(&other.args)) {
-            return Selection::Found(other.clone());
-        }
+    or_by_base_types(others, |others| {
+        with_equal_operands(definitions, others, inputs)
+            .map_or_else(|| select_function(made, definitions, others, inputs), Selection::Found)
+    })
+}
+
+/// If just one of two operands is open, returns the operator that takes the other's type twice.
+fn with_equal_operands(
+    definitions: &[&'static Definition],
+    others: &[Candidate],
+    inputs: &[SqlType],
+) -> Option<Candidate> {
+    let known = match *inputs {
+        [open, known] | [known, open] if is_open(open) && !is_open(known) => known.without_typmod(),
+        _ => return None,
+    };
+    let twice = |ty| [ArgType::Exact(ty); 2];
+    if let Some(definition) = definitions.iter().find(|it| it.args == twice(known)) {
+        return Some(Candidate::of(definition, definition.args.clone()));
     }
-    select_among(made, definitions, others, inputs)
+    let taking = |ty| others.iter().find(|it| it.has_args(&twice(ty)));
+    taking(known).or_else(|| taking(known.without_alias())).cloned()
 }
 
 pub(crate) fn is_open(ty: SqlType) -> bool {
@@ -212,12 +268,12 @@ fn choose(made: &UserCasts, mut candidates: Vec<Candidate>, inputs: &[SqlType]) 
         1 => return Selection::Found(candidates.remove(0)),
         _ => {}
     }
-    let exact = |c: &Candidate| score(c, inputs, |arg, input| arg == ArgType::Exact(input));
+    let exact = |c: &Candidate| score(c, inputs, is_base_of);
     keep_best(&mut candidates, exact);
     if candidates.len() > 1 {
         let preferred = |c: &Candidate| {
             score(c, inputs, |arg, input| {
-                arg == ArgType::Exact(input)
+                is_base_of(arg, input)
                     || category(arg) == category(ArgType::Exact(input)) && is_preferred(arg)
             })
         };
@@ -265,6 +321,7 @@ fn category(arg: ArgType) -> char {
 
 fn is_preferred(arg: ArgType) -> bool {
     matches!(arg, ArgType::Exact(ty) if !ty.is_array && ty.scalar.is_preferred())
+        && domain_of(&arg).is_none()
 }
 
 /// Open arguments are strings if any candidate takes a string there, else of the category on which

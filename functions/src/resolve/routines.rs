@@ -15,7 +15,7 @@ use crate::definition::{ArgType, Body, Definition};
 use crate::error::{FunctionError, Result};
 use crate::library::container::{multiranges, ranges};
 use crate::resolve::overloads::{
-    Candidate, Selection, cast_arguments, select_among, select_operator_among,
+    Candidate, Selection, cast_arguments, select_among, select_operator, select_operator_among,
 };
 use crate::resolve::polymorphic_types::Polymorphs;
 use crate::resolve::registry;
@@ -149,7 +149,7 @@ pub fn choose(
 ) -> Chosen {
     let positional = types.len() - names.len();
     let mut ways = Vec::new();
-    // Of those that differ by a domain only, the first one wins.
+    // If domains make the call ambiguous, the routine with the fewest other domains wins.
     let others = |routine: &Routine| {
         let repeated = routine.parameters.last().into_iter().cycle();
         let given = routine.parameters.iter().chain(repeated).zip(types);
@@ -181,6 +181,10 @@ pub fn choose(
         .filter(|name| names.is_empty() && !variadic && !registry::is_operator_symbol(name))
         .map(|name| registry::named(name, cx.extensions()))
         .unwrap_or_default();
+    let is_hidden = |own: &Definition| {
+        ways.iter().any(|(candidate, routine, ..)| hides(cx, routine, candidate, own))
+    };
+    let own: Vec<_> = own.iter().copied().filter(|it| !is_hidden(it)).collect();
     let candidates = ways.iter().map(|(candidate, ..)| candidate.clone()).collect();
     match select_among(cx.casts(), &own, candidates, types) {
         Selection::Found(found) => match ways
@@ -195,6 +199,29 @@ pub fn choose(
         Selection::Nothing => Chosen::Nothing,
         Selection::Ambiguous => Chosen::Ambiguous,
     }
+}
+
+/// Whether a routine has the arguments of a built-in definition, and precedes it in the search
+/// path.
+fn hides(cx: &ExprContext<'_>, routine: &Routine, called: &Candidate, own: &Definition) -> bool {
+    let mut later = cx.settings.search_path.iter().skip_while(|it| **it != routine.schema).skip(1);
+    own.extension.is_none() && called.has_args(&own.args) && later.any(|it| it == "pg_catalog")
+}
+
+/// Whether one of these operators hides the built-in one that operands of these types mean.
+pub fn hides_operator(
+    cx: &ExprContext<'_>,
+    operators: &[Arc<Operator>],
+    types: &[SqlType],
+) -> bool {
+    let Some(first) = operators.first() else { return false };
+    let own = registry::named(&first.signature.name, cx.extensions());
+    let Selection::Found(own) = select_operator(cx.casts(), &own, types) else { return false };
+    operators.iter().any(|operator| {
+        let definition = operator.signature.definition();
+        let called = Candidate::of(definition, definition.args.clone());
+        hides(cx, &operator.signature, &called, own.definition)
+    })
 }
 
 /// The operator that operands of these types mean; `Ok(None)`: one of the built-in ones, which

@@ -52,6 +52,21 @@ pub(crate) fn elements(
     Ok((columns, shown))
 }
 
+/// Refuses a unique index with an operator class whose equality the index would not enforce.
+pub(crate) fn check_unique_classes(columns: &[IndexColumn], table: &Table) -> Result<(), Report> {
+    for column in columns {
+        if let Some(class) = &column.operator_class
+            && operator_classes::has_other_equality(class, column.ty(table))
+        {
+            return Err(Report::unsupported(format!(
+                "a unique index on type {} with operator class \"{class}\"",
+                column.ty(table).without_typmod()
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// A column, or an expression.
 fn element(
     tree: &IndexElement,

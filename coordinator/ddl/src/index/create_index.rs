@@ -246,6 +246,9 @@ fn define(
     let (method, clause) = (access_method(create, context)?, create.partitioning.as_ref());
     let (columns, shown) =
         index_expression::elements(&create.elements, table, &context.settings, method.as_deref())?;
+    if create.is_unique {
+        index_expression::check_unique_classes(&columns, table)?;
+    }
     let predicate = create
         .predicate
         .as_ref()

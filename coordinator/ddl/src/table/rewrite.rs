@@ -40,7 +40,7 @@ use crate::change::table_locks::locked;
 use crate::definition::index_keys::with_current_keys;
 use crate::definition::vector_index;
 use crate::dependency::column_dependents::reads;
-use crate::expression::index_expression::bound_again;
+use crate::expression::index_expression::{bound_again, check_unique_classes};
 
 /// What becomes of a table.
 pub(crate) struct Rewrite {
@@ -268,7 +268,13 @@ fn retyped(
     index: &Index,
     table: &Table,
 ) -> Result<Index, Report> {
+    // An index that an earlier release has accepted stays, whatever its operator classes.
+    let is_checked = |old: Arc<Table>| check_unique_classes(&index.columns, &old).is_ok();
+    let needs_check = index.unique && state.table(index.table).is_some_and(is_checked);
     let index = bound_again(index, &table.columns, settings)?;
+    if needs_check {
+        check_unique_classes(&index.columns, table)?;
+    }
     vector_index::check_column(table, &index)?;
     with_current_keys(state, settings, table, index)
 }

@@ -17,6 +17,7 @@ use common::types::{Scalar, SqlType};
 use common::user_types::{UserType, UserTypeKind};
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use schema::built_in::operator_classes;
 use schema::names::split_name;
 use schema::routine_signatures::INTERNAL;
 use syntax::ast::{Call, Expr, Literal, ObjectName};
@@ -122,6 +123,7 @@ fn subtype(
     options: &[Parameter],
 ) -> Result<(SqlType, Option<Collation>), Report> {
     let (mut subtype, mut collation, mut difference) = (None, None, None);
+    let mut class = None;
     for option in options {
         match option.name.as_str() {
             "subtype" => {
@@ -141,15 +143,7 @@ fn subtype(
             }
             "collation" => collation = Some(option.object_name()?),
             "subtype_diff" => difference = Some(option.object_name()?),
-            "subtype_opclass" => {
-                let name = split_name(&option.object_name()?)?.1;
-                if schema::built_in::operator_classes::named("btree", &name).is_none() {
-                    let message = format!(
-                        "operator class \"{name}\" does not exist for access method \"btree\""
-                    );
-                    return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
-                }
-            }
+            "subtype_opclass" => class = Some(split_name(&option.object_name()?)?.1),
             "multirange_type_name" => {}
             other => {
                 return Err(Report::new(
@@ -184,7 +178,30 @@ fn subtype(
         compiler::bind_expression(&call, &[], Scalar::Float8.into(), &context.settings)
             .map_err(|error| error.report().with(|fields| fields.hint = None))?;
     }
-    Ok((subtype, in_effect(collation, subtype, context.settings.types.default_collation)))
+    let collation = in_effect(collation, subtype, context.settings.types.default_collation);
+    if let Some(class) = class {
+        check_class(&class, subtype, collation)?;
+    }
+    Ok((subtype, collation))
+}
+
+/// An operator class must order the bounds as their type does.
+fn check_class(name: &str, subtype: SqlType, collation: Option<Collation>) -> Result<(), Report> {
+    if operator_classes::named("btree", name).is_none() {
+        let message =
+            format!("operator class \"{name}\" does not exist for access method \"btree\"");
+        return Err(Report::new(SqlState::UNDEFINED_OBJECT, message));
+    }
+    let has_locale = collation.is_some_and(|it| it.definition().locale.is_some());
+    if operator_classes::has_other_equality(name, subtype)
+        || has_locale && name.ends_with("_pattern_ops")
+        || subtype.scalar == Scalar::Int4 && name == "oid_ops"
+    {
+        return Err(Report::unsupported(format!(
+            "a range type in the order of operator class \"{name}\""
+        )));
+    }
+    Ok(())
 }
 
 /// A subtype must be a concrete type with an ordering.
@@ -195,7 +212,7 @@ fn check_subtype(subtype: SqlType) -> Result<(), Report> {
             format!("range subtype cannot be {}", subtype.plain_name()),
         ));
     }
-    if schema::built_in::operator_classes::default_of("btree", subtype).is_none() {
+    if operator_classes::default_of("btree", subtype).is_none() {
         let message = format!(
             "data type {} has no default operator class for access method \"btree\"",
             subtype.plain_name()

@@ -262,6 +262,20 @@ pub fn named(method: &str, name: &str) -> Option<&'static OperatorClass> {
     CLASSES.iter().find(|class| class.method == method && class.name == name)
 }
 
+/// Whether a class takes other values for equal than their type does. Keys and ranges always
+/// compare as the type.
+pub fn has_other_equality(name: &str, ty: SqlType) -> bool {
+    let Some(Accepted::Type(own)) = named("btree", name).map(|class| class.accepted) else {
+        return false;
+    };
+    match (own, stored_as(ty.scalar)) {
+        _ if ty.is_array => false,
+        (Scalar::Record, Scalar::Record) => name == "record_image_ops",
+        (Scalar::Text, Scalar::Citext) | (Scalar::Bpchar, Scalar::Text | Scalar::Citext) => true,
+        _ => false,
+    }
+}
+
 /// Whether an index of the method can be over a type, with the class that is named or the usual
 /// one.
 pub fn check(

@@ -1,7 +1,7 @@
 //! Comparisons of rows, IN, ANY and ALL.
 
 use common::datum::Datum;
-use common::error::Report;
+use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use syntax::ast::{self, OperatorName};
@@ -171,7 +171,12 @@ impl Binder<'_> {
             for item in items {
                 // Earlier releases accept NOT IN for types that have only a user-defined `=`.
                 let by = |name| self.compare(self.repeated(&value)?, name, self.repeated(&item)?);
-                parts.push(by(&unequal).or_else(|_| by(&equal).map(|it| it.negated_if(true)))?);
+                parts.push(match by(&unequal) {
+                    Err(error) if error.report().sqlstate == SqlState::UNDEFINED_FUNCTION => {
+                        by(&equal)?.negated_if(true)
+                    }
+                    compared => compared?,
+                });
             }
             return Ok(Expr::connected(false, parts));
         }

@@ -8,7 +8,7 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::error::FunctionError;
 use functions::resolve;
-use functions::resolve::routines::choose_operator;
+use functions::resolve::routines::{choose_operator, hides_operator};
 use functions::routines::{Callee, Routine, RoutineType};
 use syntax::ast::{self, OperatorName, Pattern};
 use tree::keywords::Test;
@@ -78,6 +78,12 @@ impl Binder<'_> {
         }
         let found = choose_operator(&self.cx(), &candidates, other_schema.is_none(), types)
             .map_err(|_| FunctionError::AmbiguousOperator(shown(name, types)))?;
+        let is_built_in = found.is_none() && schema.is_none();
+        if is_built_in && !self.is_own && hides_operator(&self.cx(), &candidates, types) {
+            let feature = format!("hiding the built-in operator {}", shown(name, types));
+            let hint = "Name the schema of the operator with OPERATOR().";
+            return Err(Report::unsupported(feature).with_hint(hint).into());
+        }
         let (None, Some(schema)) = (&found, other_schema) else { return Ok(found) };
         self.check_schema(&[schema.to_owned(), symbol.clone()])?;
         Err(match types {
@@ -187,7 +193,8 @@ impl Binder<'_> {
     }
 
     fn is_user_equality(&self, types: &[SqlType]) -> bool {
-        !self.is_own && matches!(self.user_operator(&OperatorName::bare("="), types), Ok(Some(_)))
+        let found = || self.user_operator(&OperatorName::bare("="), types);
+        !self.is_own && matches!(found(), Ok(Some(_)) | Err(BindError::Refused(_)))
     }
 
     /// IS DISTINCT FROM between two values, by whichever `=` they have.
