@@ -325,6 +325,11 @@ pub fn with_names<'n>(
     out.into()
 }
 
+/// Whether a row, or one inside it, may carry the versions of its types.
+pub fn may_carry_versions(record: &[u8]) -> bool {
+    record.contains(&FINGERPRINTS_MARK)
+}
+
 /// Returns the names that [`with_names`] has appended to a row, if any.
 pub fn carried_names(record: &[u8]) -> Option<Vec<&str>> {
     let reader = RecordReader::new(record).ok()?;

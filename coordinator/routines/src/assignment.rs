@@ -63,10 +63,9 @@ impl Interpreter<'_> {
                 Some(shape),
                 Some(row.unwrap_or_else(|| vec![Datum::Null; columns.len()])),
             );
-            if columns.iter().any(|it| it.ty.scalar.is_row() || it.ty.scalar.is_made()) {
-                // A type may have changed since the query of a loop or a cursor began.
-                let view = self.session.view();
-                renew_records(&mut self.slots[variable.0], view.state().user_types())?;
+            // The query of a loop or a cursor keeps the types that it began with.
+            if self.has_new_types {
+                renew_records(&mut self.slots[variable.0], &self.types)?;
             }
             return Ok(());
         }

@@ -38,8 +38,10 @@ pub(crate) struct Interpreter<'s> {
     pub(super) expressions: CurrentExpressions,
     /// The generation of those in which the variables' row types were last checked.
     pub(super) rows_generation: u64,
-    /// The anonymous rows in the variables were last renewed with these types.
-    pub(super) records_types: Option<Arc<UserTypes>>,
+    /// The anonymous rows in the variables have these versions of their types.
+    pub(super) types: Arc<UserTypes>,
+    /// Whether any type has changed during this run.
+    pub(super) has_new_types: bool,
     /// The rows of the loops that are running, the innermost last.
     pub(super) loops: Vec<LoopRows>,
     /// While a loop's query starts: how many of its rows are wanted at first.
@@ -86,10 +88,11 @@ impl<'s> Interpreter<'s> {
             *position = value;
         }
         Self {
+            types: Arc::clone(session.view().state().user_types()),
+            has_new_types: false,
             session,
             expressions: CurrentExpressions::new(instance.program.fragments),
             rows_generation: 0,
-            records_types: None,
             loops: Vec::new(),
             pace: None,
             steps: 0,

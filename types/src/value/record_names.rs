@@ -4,7 +4,7 @@
 //! with anonymous rows of other names, carries them in its value instead. Comparisons ignore them.
 //! Such a row also carries the versions of its user-defined types, for their labels and fields.
 
-use common::composites::{RowDefinition, carried_names, with_names};
+use common::composites::{RowDefinition, carried_names, may_carry_versions, with_names};
 use common::datum::Datum;
 use common::tasks::stack;
 use common::types::{Scalar, SqlType};
@@ -60,12 +60,14 @@ pub fn renew(
     ty: SqlType,
     present: &dyn Fn(SqlType) -> SqlType,
 ) -> Result<(), ValueError> {
+    let may_carry = |row: &Datum| matches!(row, Datum::Bytea(row) if may_carry_versions(row));
     *value = match &*value {
-        Datum::Array(rows) if is_anonymous(ty) => Datum::Array(rows.try_map(|row| {
+        _ if !is_anonymous(ty) => return Ok(()),
+        Datum::Array(rows) if rows.iter().any(may_carry) => Datum::Array(rows.try_map(|row| {
             let mut row = row.clone();
             renew(&mut row, ty.element(), present).map(|()| row)
         })?),
-        Datum::Bytea(row) if is_anonymous(ty) => {
+        Datum::Bytea(row) if may_carry(value) => {
             let mut columns = record_text::columns(row)?;
             for (ty, value) in &mut columns {
                 stack::guarded(|| renew(value, *ty, present))?;

@@ -32,8 +32,9 @@ impl Interpreter<'_> {
         let view = self.session.view();
         let types = view.state().user_types();
         // Records can be large, so they are only read after a change of some type.
-        if self.records_types.as_ref() != Some(types) {
-            self.records_types = Some(Arc::clone(types));
+        if self.types != *types {
+            self.types = Arc::clone(types);
+            self.has_new_types = true;
             self.slots.iter_mut().try_for_each(|slot| renew_records(slot, types))?;
         }
         Ok(())
@@ -99,12 +100,11 @@ fn present(ty: SqlType, types: &UserTypes) -> SqlType {
     SqlType { scalar, ..ty }
 }
 
-/// Whether a newer version of a row type has the columns of an older one, with the same types.
+/// Whether the columns that two versions of a row type both have are of the same types.
 fn fits(old: RowType, new: RowType) -> bool {
-    let kept = |at: usize| new.definition().attributes.get(at);
-    old.definition().visible().all(|(at, old)| {
-        kept(at)
-            .is_some_and(|new| new.dropped || new.ty.without_typmod() == old.ty.without_typmod())
+    let mut pairs = old.definition().attributes.iter().zip(&new.definition().attributes);
+    pairs.all(|(old, new)| {
+        old.dropped || new.dropped || old.ty.without_typmod() == new.ty.without_typmod()
     })
 }
 
