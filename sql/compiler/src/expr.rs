@@ -7,6 +7,7 @@
 //! | `operators` | operators, comparisons of rows, IN, ANY and ALL |
 //! | `call`, `routines` | calls of built-in and of user-defined functions |
 //! | `aggregates`, `hypothetical`, `user_aggregates`, `windows` | aggregates and window functions |
+//! | `direct_arguments` | ordered-set aggregates under grouping sets |
 //! | `case`, `json` | CASE; the functions of SQL/JSON |
 //! | `subquery` | subqueries in expressions |
 //! | `domain` | domain constraints |
@@ -19,6 +20,7 @@ mod call;
 mod case;
 mod changed_settings;
 
+pub(crate) mod direct_arguments;
 pub(crate) mod domain;
 
 mod extent;
@@ -127,6 +129,7 @@ impl Compiler<'_> {
                 Ok(functions::collation::collate(self.expression(value, env)?, *collation)?)
             }
             Kind::Call(call) => self.function(call, env),
+            Kind::Aggregate(call) if call.is_within_group => self.ordered_set(call, env),
             Kind::Aggregate(aggregate) => self.any_aggregate(aggregate, env),
             Kind::Grouping(keys) => self.grouping_call(keys, env),
         }

@@ -80,22 +80,6 @@ impl Grouping {
         Ok(())
     }
 
-    /// Whether an expression over the groups reads a key that some grouping set leaves out.
-    fn reads_omitted_key(&self, expr: &Expr) -> Result<bool> {
-        let Some(sets) = &self.sets else { return Ok(false) };
-        let is_omitted = |part: &Expr| {
-            let (Expr::Column(column) | Expr::OuterReferenceColumn(_, column)) = part else {
-                return false;
-            };
-            let key = self.keys.iter().position(|it| it.result().try_as_col() == Some(column));
-            key.is_some_and(|key| sets.iter().any(|set| !set.contains(&key)))
-        };
-        Ok(expr.exists(|part| {
-            let mut references = Nested::of(part).into_iter().flat_map(|it| &it.references);
-            Ok(is_omitted(part) || references.any(is_omitted))
-        })?)
-    }
-
     /// The arguments of GROUPING, as the aggregation knows its keys.
     fn grouping_arguments(&self, args: &[Expr]) -> Result<Vec<Expr>> {
         let compared = |arg: &Expr| {
@@ -403,17 +387,11 @@ impl Compiler<'_> {
     ) -> Result<()> {
         for argument in collected.direct_arguments.take() {
             let decided = self.over_groups(argument, grouping, scope);
-            let decided = decided.map_err(|e| {
+            decided.map_err(|e| {
                 e.with_detail(
                     "Direct arguments of an ordered-set aggregate must use only grouped columns.",
                 )
             })?;
-            // The aggregate computes its arguments from the rows, in which no key is omitted.
-            if grouping.reads_omitted_key(&decided)? {
-                return Err(CompileError::unsupported(
-                    "a direct argument of an ordered-set aggregate that a grouping set omits",
-                ));
-            }
         }
         Ok(())
     }
