@@ -154,6 +154,12 @@ struct WireSettings {
 pub const TEMPORARY_SCHEMA: &str = "pg_temp";
 
 impl SessionSettings {
+    /// Returns the schemas that the search path has before `pg_catalog`.
+    pub fn before_pg_catalog(&self) -> &[String] {
+        let path = &self.search_path;
+        &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)]
+    }
+
     /// Those for stored definitions, which mean the same in every session: a bare name is a
     /// built-in one, constants have the default formats, and no schema is barred.
     #[must_use]

@@ -204,8 +204,9 @@ pub fn choose(
 /// Whether a routine has the arguments of a built-in definition, and precedes it in the search
 /// path.
 fn hides(cx: &ExprContext<'_>, routine: &Routine, called: &Candidate, own: &Definition) -> bool {
-    let mut later = cx.settings.search_path.iter().skip_while(|it| **it != routine.schema).skip(1);
-    own.extension.is_none() && called.has_args(&own.args) && later.any(|it| it == "pg_catalog")
+    cx.settings.before_pg_catalog().contains(&routine.schema)
+        && own.extension.is_none()
+        && called.has_args(&own.args)
 }
 
 /// Whether one of these operators hides the built-in one that operands of these types mean.
@@ -214,7 +215,10 @@ pub fn hides_operator(
     operators: &[Arc<Operator>],
     types: &[SqlType],
 ) -> bool {
-    let Some(first) = operators.first() else { return false };
+    let Some(first) = operators.first().filter(|_| !cx.settings.before_pg_catalog().is_empty())
+    else {
+        return false;
+    };
     let own = registry::named(&first.signature.name, cx.extensions());
     let Selection::Found(own) = select_operator(cx.casts(), &own, types) else { return false };
     operators.iter().any(|operator| {

@@ -29,15 +29,14 @@ impl Printer<'_> {
         let is_choice = call.built_in_name().is_some_and(is_choice);
         let argument = |(at, value): (usize, &Expr)| {
             let variadic = only_if(call.is_variadic && at + 1 == count, "VARIADIC ");
+            let passed = || self.passed(value, self.argument_type(&call.function, at), level).text;
             match ((at + call.names.len()).checked_sub(count), &value.kind) {
-                (Some(at), _) => format!(
-                    "{variadic}{} => {}",
-                    quote_ident(&call.names[at]),
-                    self.text(value, level)
-                ),
+                (Some(at), _) => {
+                    format!("{variadic}{} => {}", quote_ident(&call.names[at]), passed())
+                }
                 // Here a row needs no cast to stay one value.
                 (None, Kind::WholeRow(item)) if !is_choice => self.star(*item),
-                (None, _) => format!("{variadic}{}", self.text(value, level)),
+                (None, _) => format!("{variadic}{}", passed()),
             }
         };
         let text = format!(

@@ -19,6 +19,7 @@ mod from_items;
 mod json;
 mod names;
 mod operators;
+mod overloads;
 mod queries;
 mod rules;
 mod special_calls;

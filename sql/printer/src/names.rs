@@ -210,12 +210,15 @@ impl Printer<'_> {
     /// The same for a built-in one with so many arguments.
     pub(crate) fn built_in_name(&self, name: &str, arguments: usize) -> String {
         let namesakes = self.settings.routines.named(&self.settings.search_path, None, name);
-        // A user's function hides a newer built-in one, and any if it takes a domain.
+        // A user's function hides a newer built-in one, and any if it takes a domain or precedes
+        // pg_catalog.
+        let is_early =
+            namesakes.iter().any(|it| self.settings.before_pg_catalog().contains(&it.schema));
         let mut parameters = namesakes.iter().flat_map(|it| &it.parameters);
+        let takes_domain = parameters
+            .any(|it| matches!(it.ty, RoutineType::Value(ty) if ty.alias_oid().is_some()));
         let is_hidden = !namesakes.is_empty() && resolve::is_newer(name, arguments)
-            || extensions_needed(name).next().is_none()
-                && parameters
-                    .any(|it| matches!(it.ty, RoutineType::Value(ty) if ty.alias_oid().is_some()));
+            || extensions_needed(name).next().is_none() && (is_early || takes_domain);
         match name {
             _ if is_choice(name) => name.to_ascii_uppercase(),
             _ if is_hidden => {

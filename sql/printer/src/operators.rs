@@ -4,7 +4,7 @@ use common::types::{Scalar, SqlType};
 use tree::keywords::Test;
 use tree::{Compared, Comparison, Expr, Kind, Operator, RowOperator};
 
-use crate::writer::{Form, Level, Printer, Written, clause, parenthesized};
+use crate::writer::{Form, Level, Printer, Written, parenthesized};
 
 impl Printer<'_> {
     pub(crate) fn binary(
@@ -26,22 +26,21 @@ impl Printer<'_> {
         let takes_both =
             form != Form::Operator && operator.symbol != "%" && written.iter().all(is_integer);
         let [left, right] = if takes_both { written } else { operands };
+        let passed = |value, at| self.passed(value, self.operand_type(operator, at), level);
         // Multiplication comes before addition, and what stands first is done first.
-        let side = |value: &Expr, is_left: bool| match (form, self.expression(value, level)) {
+        let side = |value, at| match (form, passed(value, at)) {
             (Form::Sum, part) if part.form == Form::Product => part.text,
-            (Form::Sum | Form::Product, part) if is_left && part.form == form => part.text,
+            (Form::Sum | Form::Product, part) if at == 0 && part.form == form => part.text,
             (_, part) => self.operand(part),
         };
         let name = self.operator_name(operator, &[left.ty, right.ty]);
-        self.enclosed(format!("{} {name} {}", side(left, true), side(right, false)), form)
+        self.enclosed(format!("{} {name} {}", side(left, 0), side(right, 1)), form)
     }
 
     pub(crate) fn prefix(&self, operator: &Operator, value: &Expr, level: Level<'_>) -> Written {
         let name = self.operator_name(operator, &[value.ty]);
-        self.enclosed(
-            format!("{name} {}", self.operand(self.expression(value, level))),
-            Form::Operator,
-        )
+        let value = self.passed(value, self.operand_type(operator, 0), level);
+        self.enclosed(format!("{name} {}", self.operand(value)), Form::Operator)
     }
 
     pub(crate) fn not(&self, Written { text, form }: Written) -> Written {
@@ -134,15 +133,20 @@ impl Printer<'_> {
         level: Level<'_>,
     ) -> Written {
         let name = self.operator_name(operator, &[value.ty, array.ty.element()]);
+        let declared = self.operand_type(operator, 1).map(SqlType::array_of);
         // Without a cast it would be a subquery of the elements.
-        let cast =
-            clause("::", matches!(array.kind, Kind::Subquery(_)).then(|| self.type_name(array.ty)));
-        let (value, word) =
-            (self.operand(self.expression(value, level)), if all { "ALL" } else { "ANY" });
-        self.enclosed(
-            format!("{value} {name} {word} ({}{cast})", self.text(array, level)),
-            Form::AnyAll,
-        )
+        let is_subquery = matches!(array.kind, Kind::Subquery(_));
+        let array = match is_subquery {
+            true => format!(
+                "{}::{}",
+                self.text(array, level),
+                self.type_name(declared.unwrap_or(array.ty))
+            ),
+            false => self.passed(array, declared, level).text,
+        };
+        let value = self.operand(self.passed(value, self.operand_type(operator, 0), level));
+        let word = if all { "ALL" } else { "ANY" };
+        self.enclosed(format!("{value} {name} {word} ({array})"), Form::AnyAll)
     }
 
     pub(crate) fn comparison(

@@ -172,7 +172,7 @@ impl Printer<'_> {
         each.collect()
     }
 
-    fn cast(&self, value: &Expr, to: SqlType, level: Level<'_>) -> Written {
+    pub(crate) fn cast(&self, value: &Expr, to: SqlType, level: Level<'_>) -> Written {
         let suffixed = |text: String| Form::Plain.of(format!("{text}::{}", self.type_name(to)));
         let is_record = |ty: SqlType| {
             ty == Scalar::Record.into() || ty.row_definition().is_some_and(|it| it.is_anonymous())

@@ -161,7 +161,7 @@ impl Binder<'_> {
     ) -> Result<Option<(Arc<Routine>, UserFunction)>> {
         let own = function_name(&written.name, self.settings)
             .ok()
-            .filter(|name| !resolve::is_newer(name, types.len()));
+            .filter(|name| !resolve::is_newer(name, types.len()) && !self.is_hidden(name, types));
         let is_own = |name: &String| {
             resolve::is_aggregate(name)
                 || resolve::is_window(name)
@@ -187,6 +187,12 @@ impl Binder<'_> {
             _ if !others.is_empty() || own.as_ref().is_some_and(is_own) => Ok(None),
             _ => Err(FunctionError::UndefinedFunction(shown()).into()),
         }
+    }
+
+    /// Whether a routine before `pg_catalog` in the search path takes just these types.
+    pub(super) fn is_hidden(&self, name: &str, types: &[SqlType]) -> bool {
+        let early = self.settings.routines.named(self.settings.before_pg_catalog(), None, name);
+        !self.is_own && early.iter().any(|routine| takes_exactly(routine, types))
     }
 
     /// Whether something else under the name takes these types, and just these; `None`: nothing

@@ -150,6 +150,8 @@ impl Binder<'_> {
     fn means_routine(&self, name: &str, written: &ast::Call, call: &Call) -> bool {
         refuse_aggregate_clauses(name, written).is_ok()
             && (resolve::is_newer(name, call.arguments.len())
+                || function_name(&written.name, self.settings).is_err()
+                || self.is_hidden(name, &types_of(&call.arguments))
                 || resolve::aggregate_takes(&self.cx(), name, &types_of(&call.arguments)).is_none())
     }
 

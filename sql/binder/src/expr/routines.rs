@@ -167,8 +167,7 @@ impl Binder<'_> {
         };
         // A function hides the built-in one with the same arguments where the search path has
         // pg_catalog after its schema.
-        let path = &self.settings.search_path;
-        let before = &path[..path.iter().position(|schema| schema == "pg_catalog").unwrap_or(0)];
+        let before = self.settings.before_pg_catalog();
         let takes = |routine: &Arc<Routine>| {
             routine
                 .parameters
