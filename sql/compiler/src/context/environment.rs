@@ -26,8 +26,8 @@ pub(crate) struct Collected {
 
     /// There is a GROUP BY.
     pub(crate) has_groups: bool,
-    /// If it has grouping sets, these are its keys, each with whether a set can omit it.
-    pub(crate) keys_of_sets: Vec<(tree::Expr, bool)>,
+    /// These are its items, if it has grouping sets.
+    pub(crate) grouping_sets: Vec<tree::GroupItem>,
     /// The order in which FROM gives the rows, for the aggregates that depend on it.
     pub(crate) row_order: Option<SortKey>,
 }

@@ -3,95 +3,164 @@
 //! A key that a set omits is NULL in the direct arguments, but an aggregate computes these from the
 //! rows. So each combination of omitted keys gets a call, and GROUPING chooses among them.
 
+use std::collections::BTreeSet;
+
 use common::datum::Datum;
+use common::tasks::stack;
 use datafusion::logical_expr::{lit, when};
 use functions::typed_expr::TypedExpr;
-use tree::{Aggregate, Changer, Expr as Tree, GroupItem, Kind, Select};
+use tree::{Aggregate, Changer, Expr as Tree, GroupItem, Kind, Node, Select};
 
 use crate::context::Compiler;
 use crate::context::environment::Environment;
 use crate::error::{CompileError, Result};
 
-/// The direct arguments of one aggregate may read so many keys that a set can omit.
-const OPTIONAL_KEYS_MAX: usize = 6;
+/// One aggregate may become so many calls.
+const CALLS_MAX: usize = 64;
+/// The bits of so many keys fit into the result of GROUPING.
+const KEYS_MAX: usize = 30;
 
-/// Returns the keys of a query with grouping sets, each with whether a set can omit it.
-pub(crate) fn keys_of_sets(select: &Select) -> Vec<(Tree, bool)> {
+/// Each combination of keys has a bit for each key in it, in the order that GROUPING has.
+type Combinations = BTreeSet<i32>;
+
+/// Returns the GROUP BY of a query that has grouping sets, with values in place of positions.
+pub(crate) fn grouping_sets(select: &Select) -> Vec<GroupItem> {
     if select.group_by.iter().all(|item| matches!(item, GroupItem::Keys(_))) {
         return Vec::new();
     }
-    let value = |key: &Tree| match key.kind {
-        Kind::Output(at) => select.outputs[at].value.clone(),
-        _ => key.clone(),
-    };
-    let mut keys = Vec::new();
-    let mut pending: Vec<_> = select.group_by.iter().map(|item| (item, false)).collect();
-    while let Some((item, is_optional)) = pending.pop() {
-        match item {
-            GroupItem::Keys(list) => keys.extend(list.iter().map(|it| (value(it), is_optional))),
-            GroupItem::Rollup(lists) | GroupItem::Cube(lists) => {
-                keys.extend(lists.iter().flatten().map(|it| (value(it), true)));
-            }
-            GroupItem::Sets(sets) => pending.extend(sets.iter().map(|set| (set, true))),
+    let mut items = select.group_by.clone();
+    for key in keys_of(&mut items) {
+        if let Kind::Output(at) = key.kind {
+            *key = select.outputs[at].value.clone();
         }
     }
-    // A key that is also listed outside the sets is in all of them, and is found first.
-    keys.sort_by_key(|(_, is_optional)| *is_optional);
+    items
+}
+
+fn keys_of(items: &mut [GroupItem]) -> Vec<&mut Tree> {
+    let mut keys = Vec::new();
+    let mut pending: Vec<_> = items.iter_mut().collect();
+    while let Some(item) = pending.pop() {
+        match item {
+            GroupItem::Keys(list) => keys.extend(list),
+            GroupItem::Rollup(lists) | GroupItem::Cube(lists) => {
+                keys.extend(lists.iter_mut().flatten());
+            }
+            GroupItem::Sets(sets) => pending.extend(sets),
+        }
+    }
     keys
 }
 
-/// Passes each outermost key that a set can omit to `change`.
-struct OptionalKeys<'k, F> {
-    keys: &'k [(Tree, bool)],
+/// Returns the bit of a key among those that are `read`, or 0.
+fn bit_of(key: &Tree, read: &[Tree]) -> i32 {
+    read.iter().rev().position(|it| it == key).map_or(0, |at| 1 << at)
+}
+
+/// Returns the combinations of the `read` keys that the sets of an item have.
+fn combinations(item: &GroupItem, read: &[Tree]) -> Result<Combinations> {
+    let bits = |list: &[Tree]| list.iter().fold(0, |all, key| all | bit_of(key, read));
+    match item {
+        GroupItem::Keys(list) => Ok([bits(list)].into()),
+        GroupItem::Rollup(lists) => {
+            let prefixes = lists.iter().scan(0, |all, list| {
+                *all |= bits(list);
+                Some(*all)
+            });
+            Ok(prefixes.chain([0]).collect())
+        }
+        GroupItem::Cube(lists) => product(lists.iter().map(|list| Ok([0, bits(list)].into()))),
+        GroupItem::Sets(sets) => sets.iter().try_fold(Combinations::new(), |mut all, set| {
+            all.extend(stack::guarded(|| combinations(set, read))?);
+            Ok(all)
+        }),
+    }
+}
+
+/// Returns all unions of one combination from each factor.
+fn product(factors: impl Iterator<Item = Result<Combinations>>) -> Result<Combinations> {
+    let mut all = Combinations::from([0]);
+    for factor in factors {
+        all = factor?.iter().flat_map(|one| all.iter().map(move |other| one | other)).collect();
+        if all.len() > CALLS_MAX {
+            return Err(too_many_keys());
+        }
+    }
+    Ok(all)
+}
+
+fn too_many_keys() -> CompileError {
+    CompileError::unsupported("reading so many keys of grouping sets in direct arguments")
+}
+
+/// Passes each outermost key to `change`.
+struct EachKey<'k, F> {
+    keys: &'k [&'k mut Tree],
     change: F,
 }
 
-impl<F: FnMut(&mut Tree)> Changer for OptionalKeys<'_, F> {
+impl<F: FnMut(&mut Tree)> Changer for EachKey<'_, F> {
     fn expr(&mut self, expr: &mut Tree) {
-        match self.keys.iter().find(|(key, _)| key == expr) {
-            Some((_, true)) => (self.change)(expr),
-            Some((_, false)) => {}
-            None => expr.change_parts(self),
+        match self.keys.iter().any(|key| **key == *expr) {
+            true => (self.change)(expr),
+            false => expr.change_parts(self),
         }
     }
 }
 
-/// Returns a call in whose direct arguments `change` has been applied to the optional keys.
-fn changed(call: &Aggregate, keys: &[(Tree, bool)], change: impl FnMut(&mut Tree)) -> Aggregate {
+/// Returns a call in whose direct arguments `change` has been applied to the keys.
+fn changed(call: &Aggregate, keys: &[&mut Tree], change: impl FnMut(&mut Tree)) -> Aggregate {
     let mut call = call.clone();
-    let mut changer = OptionalKeys { keys, change };
+    let mut changer = EachKey { keys, change };
     call.call.arguments.iter_mut().for_each(|argument| changer.expr(argument));
     call
+}
+
+/// Whether a value reads the rows of this level of a query.
+fn reads(value: &Tree, level: &Environment<'_>) -> bool {
+    Node::Expr(value).expressions().any(|part| match part.kind {
+        Kind::Column(column) => level.scope.table(column.item).is_some(),
+        Kind::WholeRow(item) => level.scope.table(item).is_some(),
+        _ => false,
+    })
 }
 
 impl Compiler<'_> {
     /// Compiles an aggregate with WITHIN GROUP.
     pub(super) fn ordered_set(&self, call: &Aggregate, env: &Environment<'_>) -> Result<TypedExpr> {
-        let mut result = self.any_aggregate(call, env)?;
-        let Some(collected) = env.collected else { return Ok(result) };
-        let is_column = |part: &Tree| matches!(part.kind, Kind::Column(it) if env.scope.table(it.item).is_some());
+        // The aggregate belongs to the innermost query whose rows it aggregates.
+        let aggregated = || call.order_by.iter().map(|key| &key.value).chain(&call.filter);
+        let mut levels = std::iter::successors(Some(env), |level| level.outer);
+        let owner = levels.find(|level| aggregated().any(|it| reads(it, level))).unwrap_or(env);
+        let sets = owner.collected.map_or(&[][..], |collected| &collected.grouping_sets);
+
+        let mut items = sets.to_vec();
+        let mut keys = keys_of(&mut items);
+        keys.retain(|key| reads(key, owner));
         let mut read = Vec::new();
-        changed(call, &collected.keys_of_sets, |key| {
-            if key.parts().any(is_column) && !read.contains(key) {
+        changed(call, &keys, |key| {
+            if !read.contains(key) {
                 read.push(key.clone());
             }
         });
-        if read.len() > OPTIONAL_KEYS_MAX {
-            return Err(CompileError::unsupported(format!(
-                "reading more than {OPTIONAL_KEYS_MAX} keys of grouping sets in direct arguments"
-            )));
+        if read.len() > KEYS_MAX {
+            return Err(too_many_keys());
         }
-        for omitted in 1..1_i32 << read.len() {
-            let variant = changed(call, &collected.keys_of_sets, |key| {
-                // GROUPING gives its last argument the lowest bit.
-                let bit = read.iter().rev().position(|it| it == key);
-                if bit.is_some_and(|bit| omitted & (1 << bit) != 0) {
+
+        let compiled = |present: i32| {
+            let variant = changed(call, &keys, |key| {
+                if bit_of(key, &read) & present == 0 {
                     *key = Tree::constant(Datum::Null, key.ty);
                 }
             });
-            let is_meant = self.grouping_call(&read, env)?.expr.eq(lit(omitted));
-            result.expr =
-                when(is_meant, self.any_aggregate(&variant, env)?.expr).otherwise(result.expr)?;
+            self.any_aggregate(&variant, env)
+        };
+        let all = (1 << read.len()) - 1;
+        let mut others = product(sets.iter().map(|item| combinations(item, &read)))?;
+        let mut result = compiled(others.pop_last().unwrap_or(all))?;
+        for present in others {
+            let is_meant = self.grouping_call(&read, env)?.expr.eq(lit(all & !present));
+            result.expr = when(is_meant, compiled(present)?.expr).otherwise(result.expr)?;
         }
         Ok(result)
     }

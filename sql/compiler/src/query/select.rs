@@ -21,7 +21,7 @@ use crate::context::relation::{Output, Relation};
 use crate::context::scope::Scope;
 use crate::context::sort_keys::sorted_by;
 use crate::error::{CompileError, Result};
-use crate::expr::direct_arguments::keys_of_sets;
+use crate::expr::direct_arguments::grouping_sets;
 use crate::expr::positions::at_beginning;
 use crate::operators::groups::window_of;
 use crate::operators::repeated_arguments::replace;
@@ -250,7 +250,7 @@ impl Compiler<'_> {
     fn with_row_order(&self, select: &Select, mut plan: Plan) -> Result<(Plan, Collected)> {
         let mut collected = Collected {
             has_groups: !select.group_by.is_empty(),
-            keys_of_sets: keys_of_sets(select),
+            grouping_sets: grouping_sets(select),
             ..Collected::default()
         };
         if needs_order(select) {
