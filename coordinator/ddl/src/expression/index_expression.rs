@@ -8,6 +8,7 @@ use common::collations::Collation;
 use common::definitions::Stored;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
+use common::types::SqlType;
 use compiler::IndexPart;
 use functions::context::SessionSettings;
 use functions::routines::{has_call, is_immutable};
@@ -62,6 +63,23 @@ pub(crate) fn check_unique_classes(columns: &[IndexColumn], table: &Table) -> Re
                 "a unique index on type {} with operator class \"{class}\"",
                 column.ty(table).without_typmod()
             )));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the classes of those columns of a unique index that no longer have their `old` types. The
+/// default class of an old type gives way to that of the new one.
+pub(crate) fn retype_unique_classes(
+    columns: &mut [IndexColumn],
+    old: impl Iterator<Item = SqlType>,
+    table: &Table,
+) -> Result<(), Report> {
+    for (column, old) in columns.iter_mut().zip(old) {
+        if column.ty(table).without_typmod() != old.without_typmod() {
+            let default = operator_classes::default_of("btree", old);
+            column.operator_class.take_if(|class| default.is_some_and(|it| it.name == class));
+            check_unique_classes(std::slice::from_ref(column), table)?;
         }
     }
     Ok(())

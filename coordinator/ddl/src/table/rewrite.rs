@@ -40,7 +40,7 @@ use crate::change::table_locks::locked;
 use crate::definition::index_keys::with_current_keys;
 use crate::definition::vector_index;
 use crate::dependency::column_dependents::reads;
-use crate::expression::index_expression::{bound_again, check_unique_classes};
+use crate::expression::index_expression::{bound_again, retype_unique_classes};
 
 /// What becomes of a table.
 pub(crate) struct Rewrite {
@@ -265,15 +265,13 @@ pub(super) fn recut(map: &PartitionMap, old: &KeySchema, new: &KeySchema) -> Par
 fn retyped(
     state: &CatalogState,
     settings: &SessionSettings,
-    index: &Index,
+    old: &Index,
     table: &Table,
 ) -> Result<Index, Report> {
-    // An index that an earlier release has accepted stays, whatever its operator classes.
-    let is_checked = |old: Arc<Table>| check_unique_classes(&index.columns, &old).is_ok();
-    let needs_check = index.unique && state.table(index.table).is_some_and(is_checked);
-    let index = bound_again(index, &table.columns, settings)?;
-    if needs_check {
-        check_unique_classes(&index.columns, table)?;
+    let mut index = bound_again(old, &table.columns, settings)?;
+    if let Some(before) = state.table(old.table).filter(|_| old.unique) {
+        let types = old.columns.iter().map(|column| column.ty(&before));
+        retype_unique_classes(&mut index.columns, types, table)?;
     }
     vector_index::check_column(table, &index)?;
     with_current_keys(state, settings, table, index)
