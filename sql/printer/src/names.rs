@@ -10,7 +10,7 @@ use common::types::{Scalar, SqlType};
 use common::user_types::extensions::Extension;
 use functions::context::{ExprContext, ParameterTypes, SessionSettings};
 use functions::resolve;
-use functions::resolve::routines::choose_operator;
+use functions::resolve::routines::{choose_operator, hides_operator};
 use functions::routines::RoutineType;
 use tree::Operator;
 use types::text::quoting::quote_ident;
@@ -237,11 +237,16 @@ impl Printer<'_> {
         types: &[SqlType],
     ) -> String {
         let settings = self.settings;
-        let Some(found) = oid.and_then(|oid| settings.routines.operator(oid)) else {
-            return symbol.clone();
-        };
         let visible = settings.routines.operators(&settings.search_path, None, symbol);
         let cx = ExprContext { settings, parameters: &ParameterTypes::default() };
+        let Some(found) = oid.and_then(|oid| settings.routines.operator(oid)) else {
+            let is_hidden = hides_operator(&cx, &visible, types);
+            return if is_hidden {
+                format!("OPERATOR(pg_catalog.{symbol})")
+            } else {
+                symbol.clone()
+            };
+        };
         match choose_operator(&cx, &visible, true, types) {
             Ok(Some(bare)) if bare.signature.oid == found.signature.oid => symbol.clone(),
             _ => format!("OPERATOR({}.{symbol})", quote_ident(&found.signature.schema)),

@@ -4,7 +4,7 @@ use common::types::{Scalar, SqlType};
 use tree::keywords::Test;
 use tree::{Compared, Comparison, Expr, Kind, Operator, RowOperator};
 
-use crate::writer::{Form, Level, Printer, Written, parenthesized};
+use crate::writer::{Form, Level, Printer, Written, listed, parenthesized};
 
 impl Printer<'_> {
     pub(crate) fn binary(
@@ -177,7 +177,10 @@ impl Printer<'_> {
             Compared::All(query) => (query, " ALL"),
         };
         let words = name(query.columns()[0].1) + word;
-        let left = parenthesized(left.len() > 1 || word.is_empty(), self.list(left, level));
+        let passed = left.iter().enumerate().map(|(at, value)| {
+            self.passed(value, self.operand_type(&operator.at(at, symbol), 0), level).text
+        });
+        let left = parenthesized(left.len() > 1 || word.is_empty(), listed(passed));
         Form::Subquery.of(format!(
             "({left} {} {})",
             if words == "= ANY" { "IN" } else { &words },

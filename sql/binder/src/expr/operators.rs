@@ -70,8 +70,10 @@ impl Binder<'_> {
         let other_schema =
             schema.filter(|it| *it != "pg_catalog" && !is_of_extension_in(it, symbol, settings));
         let candidates = settings.routines.operators(&settings.search_path, schema, symbol);
-        // Overload resolution sees only base types, so it would prefer their built-in operator.
-        if let Some(found) = candidates.iter().find(|it| is_of_domains(&it.signature, types))
+        // Overload resolution would prefer the built-in operator of a domain's base type, and
+        // considers all built-in ones for the schema of an extension.
+        if (schema.is_some() || types.iter().any(|ty| ty.alias.is_some()))
+            && let Some(found) = candidates.iter().find(|it| is_declared_for(&it.signature, types))
             && !self.is_own
         {
             return Ok(Some(Arc::clone(found)));
@@ -317,12 +319,12 @@ fn shown(name: &OperatorName, types: &[SqlType]) -> String {
     }
 }
 
-/// Whether an operator is declared for exactly these types, and a domain is among them. An operand
-/// without a type is taken to have that of the other.
-fn is_of_domains(operator: &Routine, types: &[SqlType]) -> bool {
+/// Whether an operator is declared for exactly these types. An operand without a type is taken to
+/// have that of the other.
+fn is_declared_for(operator: &Routine, types: &[SqlType]) -> bool {
     let is_known = |ty: &&SqlType| ty.scalar != Scalar::Unknown;
-    let Some(domain) = types.iter().find(|ty| ty.alias.is_some()) else { return false };
-    let given = types.iter().map(|ty| Some(ty).filter(is_known).unwrap_or(domain).oid());
+    let Some(known) = types.iter().find(is_known) else { return false };
+    let given = types.iter().map(|ty| Some(ty).filter(is_known).unwrap_or(known).oid());
     let declared = operator.parameters.iter().map(|parameter| match parameter.ty {
         RoutineType::Value(ty) => Some(ty.oid()),
         RoutineType::Polymorphic(_) => None,
