@@ -9,6 +9,7 @@ use functions::resolve::{SetReturning, SortKey};
 use tree::{ItemId, Window};
 
 use crate::context::ctes::Ctes;
+use crate::context::grouping_sets::GroupingSets;
 use crate::context::scope::{Scope, ScopeTable};
 use crate::error::Result;
 
@@ -27,7 +28,7 @@ pub(crate) struct Collected {
     /// There is a GROUP BY.
     pub(crate) has_groups: bool,
     /// These are its items, if it has grouping sets.
-    pub(crate) grouping_sets: Vec<tree::GroupItem>,
+    pub(crate) grouping_sets: GroupingSets,
     /// The order in which FROM gives the rows, for the aggregates that depend on it.
     pub(crate) row_order: Option<SortKey>,
 }

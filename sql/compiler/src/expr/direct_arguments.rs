@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 
 use common::datum::Datum;
-use common::tasks::stack;
+use common::tasks::{interrupt, stack};
 use datafusion::logical_expr::{lit, when};
 use functions::typed_expr::TypedExpr;
-use tree::{Aggregate, Changer, Expr as Tree, GroupItem, Kind, Node, Select};
+use tree::{Aggregate, Changer, Expr as Tree, GroupItem, Kind, Node};
 
 use crate::context::Compiler;
 use crate::context::environment::Environment;
@@ -23,43 +23,14 @@ const KEYS_MAX: usize = 30;
 /// Each combination of keys has a bit for each key in it, in the order that GROUPING has.
 type Combinations = BTreeSet<i32>;
 
-/// Returns the GROUP BY of a query that has grouping sets, with values in place of positions.
-pub(crate) fn grouping_sets(select: &Select) -> Vec<GroupItem> {
-    if select.group_by.iter().all(|item| matches!(item, GroupItem::Keys(_))) {
-        return Vec::new();
-    }
-    let mut items = select.group_by.clone();
-    for key in keys_of(&mut items) {
-        if let Kind::Output(at) = key.kind {
-            *key = select.outputs[at].value.clone();
-        }
-    }
-    items
-}
-
-fn keys_of(items: &mut [GroupItem]) -> Vec<&mut Tree> {
-    let mut keys = Vec::new();
-    let mut pending: Vec<_> = items.iter_mut().collect();
-    while let Some(item) = pending.pop() {
-        match item {
-            GroupItem::Keys(list) => keys.extend(list),
-            GroupItem::Rollup(lists) | GroupItem::Cube(lists) => {
-                keys.extend(lists.iter_mut().flatten());
-            }
-            GroupItem::Sets(sets) => pending.extend(sets),
-        }
-    }
-    keys
-}
-
 /// Returns the bit of a key among those that are `read`, or 0.
 fn bit_of(key: &Tree, read: &[Tree]) -> i32 {
     read.iter().rev().position(|it| it == key).map_or(0, |at| 1 << at)
 }
 
-/// Returns the combinations of the `read` keys that the sets of an item have.
-fn combinations(item: &GroupItem, read: &[Tree]) -> Result<Combinations> {
-    let bits = |list: &[Tree]| list.iter().fold(0, |all, key| all | bit_of(key, read));
+/// Returns the combinations that the sets of an item have, given the `bit` of each key.
+fn combinations(item: &GroupItem, bit: &dyn Fn(&Tree) -> i32) -> Result<Combinations> {
+    let bits = |list: &[Tree]| list.iter().fold(0, |all, key| all | bit(key));
     match item {
         GroupItem::Keys(list) => Ok([bits(list)].into()),
         GroupItem::Rollup(lists) => {
@@ -71,7 +42,7 @@ fn combinations(item: &GroupItem, read: &[Tree]) -> Result<Combinations> {
         }
         GroupItem::Cube(lists) => product(lists.iter().map(|list| Ok([0, bits(list)].into()))),
         GroupItem::Sets(sets) => sets.iter().try_fold(Combinations::new(), |mut all, set| {
-            all.extend(stack::guarded(|| combinations(set, read))?);
+            all.extend(stack::guarded(|| combinations(set, bit))?);
             Ok(all)
         }),
     }
@@ -95,12 +66,13 @@ fn too_many_keys() -> CompileError {
 
 /// Passes each outermost key to `change`.
 struct EachKey<'k, F> {
-    keys: &'k [&'k mut Tree],
+    keys: &'k [&'k Tree],
     change: F,
 }
 
 impl<F: FnMut(&mut Tree)> Changer for EachKey<'_, F> {
     fn expr(&mut self, expr: &mut Tree) {
+        interrupt::check();
         match self.keys.iter().any(|key| **key == *expr) {
             true => (self.change)(expr),
             false => expr.change_parts(self),
@@ -109,7 +81,7 @@ impl<F: FnMut(&mut Tree)> Changer for EachKey<'_, F> {
 }
 
 /// Returns a call in whose direct arguments `change` has been applied to the keys.
-fn changed(call: &Aggregate, keys: &[&mut Tree], change: impl FnMut(&mut Tree)) -> Aggregate {
+fn changed(call: &Aggregate, keys: &[&Tree], change: impl FnMut(&mut Tree)) -> Aggregate {
     let mut call = call.clone();
     let mut changer = EachKey { keys, change };
     call.call.arguments.iter_mut().for_each(|argument| changer.expr(argument));
@@ -132,11 +104,10 @@ impl Compiler<'_> {
         let aggregated = || call.order_by.iter().map(|key| &key.value).chain(&call.filter);
         let mut levels = std::iter::successors(Some(env), |level| level.outer);
         let owner = levels.find(|level| aggregated().any(|it| reads(it, level))).unwrap_or(env);
-        let sets = owner.collected.map_or(&[][..], |collected| &collected.grouping_sets);
+        let Some(collected) = owner.collected else { return self.any_aggregate(call, env) };
+        let sets = &collected.grouping_sets;
 
-        let mut items = sets.to_vec();
-        let mut keys = keys_of(&mut items);
-        keys.retain(|key| reads(key, owner));
+        let keys: Vec<_> = sets.keys().filter(|key| reads(key, owner)).collect();
         let mut read = Vec::new();
         changed(call, &keys, |key| {
             if !read.contains(key) {
@@ -156,7 +127,8 @@ impl Compiler<'_> {
             self.any_aggregate(&variant, env)
         };
         let all = (1 << read.len()) - 1;
-        let mut others = product(sets.iter().map(|item| combinations(item, &read)))?;
+        let bit = |key: &Tree| bit_of(sets.value(key), &read);
+        let mut others = product(sets.items.iter().map(|item| combinations(item, &bit)))?;
         let mut result = compiled(others.pop_last().unwrap_or(all))?;
         for present in others {
             let is_meant = self.grouping_call(&read, env)?.expr.eq(lit(all & !present));

@@ -269,6 +269,7 @@ impl Compiler<'_> {
     ) -> Result<usize> {
         let value = match tree.kind {
             Kind::Output(at) => {
+                common::tasks::interrupt::check();
                 // Two columns of one value are two keys: a set may have one without the other.
                 while grouping.named.iter().any(|other| {
                     *other != at && outputs[*other].value.expr == outputs[at].value.expr

@@ -15,13 +15,13 @@ use tree::{Expr as Tree, Kind, Query, Select, SortItem, Span};
 use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::{Collected, Environment};
+use crate::context::grouping_sets::GroupingSets;
 use crate::context::placeholders::{SET, WINDOW, has_set, placeholders, replace_placeholders};
 use crate::context::plan::Plan;
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::Scope;
 use crate::context::sort_keys::sorted_by;
 use crate::error::{CompileError, Result};
-use crate::expr::direct_arguments::grouping_sets;
 use crate::expr::positions::at_beginning;
 use crate::operators::groups::window_of;
 use crate::operators::repeated_arguments::replace;
@@ -250,7 +250,7 @@ impl Compiler<'_> {
     fn with_row_order(&self, select: &Select, mut plan: Plan) -> Result<(Plan, Collected)> {
         let mut collected = Collected {
             has_groups: !select.group_by.is_empty(),
-            grouping_sets: grouping_sets(select),
+            grouping_sets: GroupingSets::of(select),
             ..Collected::default()
         };
         if needs_order(select) {
