@@ -67,6 +67,7 @@ impl Binder<'_> {
     ) -> Result<Option<Arc<functions::routines::Operator>>> {
         let (settings, symbol) = (self.settings, &name.symbol);
         let schema = name.schema.as_deref().map(|schema| settings.schema_meant(schema));
+        schema.map_or(Ok(()), |schema| self.refuse_barred(schema))?;
         let other_schema =
             schema.filter(|it| *it != "pg_catalog" && !is_of_extension_in(it, symbol, settings));
         let candidates = settings.routines.operators(&settings.search_path, schema, symbol);
