@@ -72,7 +72,8 @@ impl Grouping {
         let mut parts = Splitter { keys: Vec::new(), aggregates: Vec::new(), adds_keys: true };
         for item in &select.group_by {
             let GroupItem::Keys(keys) = item else { return Err(refused("grouping sets")) };
-            parts.keys.extend(keys.iter().map(|key| match key.kind {
+            let keys = keys.iter().inspect(|_| common::tasks::interrupt::check());
+            parts.keys.extend(keys.map(|key| match key.kind {
                 tree::Kind::Output(at) => values[at].clone(),
                 _ => over_rows(key),
             }));

@@ -177,6 +177,7 @@ impl Planner<'_> {
         keys.extend(
             order
                 .iter()
+                .inspect(|_| common::tasks::interrupt::check())
                 .filter(|key| key.expr.any_column_refs() && !partition.contains(&key.expr))
                 .cloned(),
         );
@@ -266,6 +267,7 @@ impl Planner<'_> {
 fn grouping_order(keys: impl Iterator<Item = Expr>, wanted: &[SortExpr]) -> (Vec<SortExpr>, usize) {
     let (mut rest, mut order): (Vec<Expr>, _) = (keys.collect(), Vec::new());
     for key in wanted {
+        common::tasks::interrupt::check();
         let Some(at) = rest.iter().position(|own| *own == key.expr) else { break };
         order.push(key.with_expr(rest.remove(at)));
     }

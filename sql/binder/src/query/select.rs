@@ -1,6 +1,7 @@
 //! One SELECT: its list, and the keys of ORDER BY, GROUP BY and DISTINCT ON.
 
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use syntax::ast;
 use tree::{Body, Expr, GroupItem, Kind, Output, Query, Select};
 
@@ -170,6 +171,7 @@ pub(super) fn output_meant(
     clause: &str,
     outputs: &[Output],
 ) -> Result<Option<usize>> {
+    interrupt::check();
     let refused = |code, message: String| Err(at_beginning(tree, BindError::new(code, message)));
     if let ast::Kind::Literal(_) = tree.kind {
         return match tree

@@ -188,6 +188,7 @@ impl Compiler<'_> {
         known: &mut Option<Expr>,
     ) -> Result<Expr> {
         if let Some(known) = known {
+            common::tasks::interrupt::check();
             return Ok(known.clone());
         }
         let next_id = self.next_id.get();

@@ -1,6 +1,9 @@
 //! The end of a SELECT: its projection, DISTINCT and ORDER BY.
 
+use std::collections::HashSet;
+
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use datafusion::logical_expr::{SortExpr, lit};
 use functions::collation::Derivation;
 use functions::resolve::{self, SortKey};
@@ -39,8 +42,15 @@ impl Compiler<'_> {
             };
             order.push((at, descending, nulls_first));
         }
-        let mut on = Vec::with_capacity(parts.distinct_on.len());
+        // A column that is named again decides nothing.
+        let mut seen = HashSet::new();
+        order.retain(|(at, ..)| seen.insert(*at));
+        let mut on: Vec<usize> = Vec::new();
         for value in parts.distinct_on {
+            interrupt::check();
+            if on.iter().any(|at| outputs[*at].value.expr == value.expr) {
+                continue;
+            }
             // The select list may have a value twice, and ORDER BY may name either.
             let (sorted, known) = (order.iter().map(|(at, ..)| *at), on.len());
             on.extend(sorted.filter(|at| outputs[*at].value.expr == value.expr));
