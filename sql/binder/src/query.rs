@@ -27,7 +27,6 @@ use tree::{
 
 use crate::context::Binder;
 use crate::error::{BindError, Result};
-use crate::expr::windows::sort_item;
 use crate::query::select::output_meant;
 use crate::scope::{Entry, Environment, Place, Scope};
 
@@ -110,8 +109,8 @@ impl Binder<'_> {
         let outputs: Vec<Output> = item.columns.iter().enumerate().map(outputs).collect();
         let scope = Scope::from(Entry::new(Arc::clone(&item)));
         let key = |key: &ast::SortItem| match output_meant(&key.value, "ORDER BY", &outputs)? {
-            Some(at) => sort_item(item.value(at), key),
-            None => sort_item(self.expression(&key.value, &env.with(&scope))?, key),
+            Some(at) => self.sort_item(item.value(at), key),
+            None => self.sort_item(self.expression(&key.value, &env.with(&scope))?, key),
         };
         let order = written.order_by.iter().map(key).collect::<Result<_>>()?;
         self.limited(Body::Values(item, rows), order, written, env)
@@ -142,7 +141,7 @@ impl Binder<'_> {
         };
         let outputs: Vec<Output> = first.columns().into_iter().enumerate().map(output).collect();
         let key = |key: &ast::SortItem| match output_meant(&key.value, "ORDER BY", &outputs)? {
-            Some(at) => sort_item(outputs[at].value.clone(), key),
+            Some(at) => self.sort_item(outputs[at].value.clone(), key),
             None => Err(invalid_set_order(&key.value).at(key.value.span)),
         };
         let order = written.order_by.iter().map(key).collect::<Result<_>>()?;

@@ -22,9 +22,24 @@ impl Binder<'_> {
         let item = |written: &ast::SortItem| {
             let mut value = self.expression(&written.value, env)?;
             self.settle(&mut value)?;
-            sort_item(value, written)
+            self.sort_item(value, written)
         };
         items.into_iter().map(item).collect()
+    }
+
+    /// A value with the direction of an item.
+    pub(crate) fn sort_item(&self, value: Expr, written: &ast::SortItem) -> Result<SortItem> {
+        let (descending, nulls_first) = direction(written)?;
+        if let Direction::Using(by) = &written.direction
+            && by.schema.is_some()
+            && !self.is_own
+            && self.user_operator(by, &[value.ty; 2])?.is_some()
+        {
+            return Err(Report::unsupported("sorting by a user-defined operator").into());
+        }
+        let by_code_points =
+            matches!(&written.direction, Direction::Using(by) if by.symbol.ends_with('~'));
+        Ok(SortItem { value, descending, nulls_first, by_code_points })
     }
 
     /// The WINDOW clause. Each window sees those before it.
@@ -111,14 +126,6 @@ impl Binder<'_> {
         let (start, end) = (bound(&written.start)?, written.end.as_ref().map(bound).transpose()?);
         Ok(Frame { units: written.units, start, end, exclusion: written.exclusion })
     }
-}
-
-/// A value with the direction of an item.
-pub(crate) fn sort_item(value: Expr, written: &ast::SortItem) -> Result<SortItem> {
-    let (descending, nulls_first) = direction(written)?;
-    let by_code_points =
-        matches!(&written.direction, Direction::Using(by) if by.symbol.ends_with('~'));
-    Ok(SortItem { value, descending, nulls_first, by_code_points })
 }
 
 /// Descending, and NULLs first: PostgreSQL's NULLs are larger than everything.

@@ -7,7 +7,6 @@ use tree::{Body, Expr, GroupItem, Kind, Output, Query, Select};
 
 use crate::context::Binder;
 use crate::error::{BindError, Result};
-use crate::expr::windows::sort_item;
 use crate::positions::at_beginning;
 use crate::scope::{Environment, Place};
 
@@ -40,7 +39,7 @@ impl Binder<'_> {
         let order = query
             .order_by
             .iter()
-            .map(|it| sort_item(self.key(&it.value, "ORDER BY", &mut list, env)?, it));
+            .map(|it| self.sort_item(self.key(&it.value, "ORDER BY", &mut list, env)?, it));
         let order = order.collect::<Result<_>>()?;
         let on =
             written.distinct.iter().flatten().map(|it| self.key(it, "DISTINCT ON", &mut list, env));
