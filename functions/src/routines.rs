@@ -61,6 +61,8 @@ pub struct Routine {
     pub is_aggregate: bool,
     /// The built-in aggregate that an aggregate is another name of.
     pub same_as: Option<String>,
+    /// An ordered-set aggregate has so many arguments before WITHIN GROUP.
+    pub direct_arguments: usize,
     pub parameters: Vec<Parameter>,
     /// The last parameter takes the rest of the arguments as an array.
     pub is_variadic: bool,

@@ -109,8 +109,8 @@ impl Aggregation {
         })
     }
 
-    /// The result for the collected input, which is NULL if there are no rows. A second argument
-    /// names the partition of a window that begins with those rows.
+    /// The result for the collected input, which is NULL if there are no rows. The direct arguments
+    /// follow it. A last argument names the partition of a window that begins with those rows.
     pub(super) async fn run(
         &self,
         session: &mut SessionState,
@@ -121,6 +121,7 @@ impl Aggregation {
             Some(Datum::Array(elements)) => elements.into_elements(),
             _ => Vec::new(),
         };
+        let direct: Vec<_> = arguments.by_ref().take(self.direct).collect();
         let partition = if let Some(Datum::Uuid(it)) = arguments.next() { Some(it) } else { None };
         let count = elements.len();
         let known = partition.and_then(|it| session.calls.window_states.nearest((it, count)));
@@ -154,6 +155,9 @@ impl Aggregation {
                 continue;
             }
             run.assign_expression(&target, &self.transition, &self.transition.text).await?;
+        }
+        for (at, value) in direct.into_iter().enumerate() {
+            run.slots[STATE.0 + 1 + at] = Slot::Value(self.arguments[at], value);
         }
         // The final function gets the types of the aggregated arguments, and not their values.
         run.slots[first..].iter_mut().for_each(|slot| *slot = Slot::empty(slot.shape()));

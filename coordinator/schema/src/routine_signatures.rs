@@ -96,6 +96,7 @@ fn operator_signature(operator: &Operator, schema: String) -> Callable {
         is_procedure: false,
         is_aggregate: false,
         same_as: None,
+        direct_arguments: 0,
         parameters: operator.operands().map(parameter).collect(),
         is_variadic: false,
         result: called_type(
@@ -151,6 +152,7 @@ fn signature(routine: &Routine, schema: String) -> Callable {
         is_procedure: routine.kind == RoutineKind::Procedure,
         is_aggregate: routine.kind == RoutineKind::Aggregate,
         same_as: routine.aggregate.as_ref().and_then(|aggregate| aggregate.same_as.clone()),
+        direct_arguments: routine.aggregate.as_ref().map_or(0, |it| it.kind.direct_arguments()),
         parameters: parameters.collect(),
         is_variadic: routine
             .arguments

@@ -321,6 +321,7 @@ pub fn call_locking(number: common::ids::Oid, args: Vec<TypedExpr>, row: SqlType
         is_procedure: false,
         is_aggregate: false,
         same_as: None,
+        direct_arguments: 0,
         parameters: Vec::new(),
         is_variadic: false,
         result: RoutineType::Value(Scalar::Record.into()),
@@ -358,6 +359,7 @@ pub fn concrete(
 pub fn call_aggregate(
     routine: &Routine,
     rows: TypedExpr,
+    direct: Vec<TypedExpr>,
     partition: Option<TypedExpr>,
     given: &[SqlType],
     collation: crate::collation::Derivation,
@@ -367,6 +369,7 @@ pub fn call_aggregate(
     let result =
         concrete(&parameters, &routine.result, given).ok_or(FunctionError::UndecidedPolymorphic)?;
     let (types, args): (Vec<_>, Vec<_>) = std::iter::once(rows)
+        .chain(direct)
         .chain(partition)
         .map(|arg| (arg.ty.without_typmod(), crate::casts::canonical(arg).expr))
         .unzip();

@@ -18,7 +18,6 @@
 pub(crate) mod ctes;
 mod depth;
 pub(crate) mod environment;
-pub(crate) mod grouping_sets;
 pub(crate) mod outer_references;
 pub(crate) mod placeholders;
 pub(crate) mod plan;

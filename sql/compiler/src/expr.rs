@@ -20,7 +20,7 @@ mod call;
 mod case;
 mod changed_settings;
 
-pub(crate) mod direct_arguments;
+mod direct_arguments;
 pub(crate) mod domain;
 
 mod extent;
@@ -94,6 +94,9 @@ impl Compiler<'_> {
             Kind::Argument(at) => Ok(self.arguments[*at].clone()),
             Kind::Column(column) => self.column(*column, tree.span, env),
             Kind::WholeRow(item) => self.whole_row(*item, tree.ty, env),
+            Kind::Output(at) if *at < env.direct_arguments.len() => {
+                Ok(env.direct_arguments[*at].clone())
+            }
             Kind::Output(_) | Kind::Default => {
                 Err(Report::internal("a node outside of its clause").into())
             }

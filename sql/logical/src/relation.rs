@@ -142,6 +142,11 @@ pub fn grouping_arguments(call: &Expr) -> Option<&[Expr]> {
     (call.func.name() == "grouping").then_some(&call.params.args)
 }
 
+/// Whether an aggregate gives 0 for no rows. All others give NULL.
+pub fn is_count(call: &AggregateFunction) -> bool {
+    matches!(call.func.name().split('(').next(), Some("count" | "regr_count"))
+}
+
 /// Runs one level of a recursion over relations, on a new stack if little is left.
 pub fn with_stack<T>(work: impl FnOnce() -> T) -> T {
     common::tasks::interrupt::check();

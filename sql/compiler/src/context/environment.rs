@@ -6,10 +6,10 @@ use common::error::Report;
 use datafusion::common::Column;
 use datafusion::logical_expr::Expr;
 use functions::resolve::{SetReturning, SortKey};
+use functions::typed_expr::TypedExpr;
 use tree::{ItemId, Window};
 
 use crate::context::ctes::Ctes;
-use crate::context::grouping_sets::GroupingSets;
 use crate::context::scope::{Scope, ScopeTable};
 use crate::error::Result;
 
@@ -22,13 +22,15 @@ pub(crate) struct Collected {
     pub(crate) sets: RefCell<Vec<SetReturning>>,
     /// What aggregates take once for a group, which the groups must decide.
     pub(crate) direct_arguments: RefCell<Vec<Expr>>,
+    /// Some ordered-set aggregates read their direct arguments from these columns.
+    pub(crate) direct_columns: RefCell<Vec<(Column, Expr)>>,
     /// Values of groups and windows that subqueries name, each with the column that it gets.
     pub(crate) exported: RefCell<Vec<(Column, Expr)>>,
 
     /// There is a GROUP BY.
     pub(crate) has_groups: bool,
-    /// These are its items, if it has grouping sets.
-    pub(crate) grouping_sets: GroupingSets,
+    /// The GROUP BY has grouping sets.
+    pub(crate) has_grouping_sets: bool,
     /// The order in which FROM gives the rows, for the aggregates that depend on it.
     pub(crate) row_order: Option<SortKey>,
 }
@@ -60,6 +62,8 @@ pub(crate) struct Environment<'e> {
     pub(crate) truth: Cell<Truth>,
     /// Named windows of the SELECT, each with what it takes from those before it.
     pub(crate) named_windows: &'e [(String, Window)],
+    /// In a call of an ordered-set aggregate, [`tree::Kind::Output`] stands for one of these.
+    pub(crate) direct_arguments: &'e [TypedExpr],
 }
 
 impl<'e> Environment<'e> {
@@ -80,6 +84,7 @@ impl<'e> Environment<'e> {
             sets_allowed: false,
             truth: Cell::new(Truth::Value),
             named_windows: &[],
+            direct_arguments: &[],
         }
     }
 
@@ -106,6 +111,7 @@ impl<'e> Environment<'e> {
             sets_allowed: false,
             truth: Cell::new(Truth::Value),
             named_windows: self.named_windows,
+            direct_arguments: self.direct_arguments,
         }
     }
 

@@ -206,7 +206,7 @@ fn outer_owner<'a, 'e>(
 }
 
 /// The collector for the aggregates of the current clause; 42803 where none are allowed.
-fn collector<'e>(env: &Environment<'e>, what: &str) -> Result<&'e Collected> {
+pub(super) fn collector<'e>(env: &Environment<'e>, what: &str) -> Result<&'e Collected> {
     env.collected.filter(|_| env.aggregates_allowed).ok_or_else(|| match env.clause {
         "aggregate" | DIRECT_ARGUMENTS => {
             CompileError::new(SqlState::GROUPING_ERROR, "aggregate function calls cannot be nested")

@@ -15,6 +15,7 @@ use tree::{Aggregate, Call, Expr as Tree, FrameBound, Function, Kind, Over, Sort
 use crate::context::Compiler;
 use crate::context::environment::{Collected, Environment};
 use crate::error::{CompileError, Result};
+use crate::expr::aggregates::DIRECT_ARGUMENTS;
 
 impl Compiler<'_> {
     /// A call of one.
@@ -33,7 +34,12 @@ impl Compiler<'_> {
             function.order_by.iter().filter(|_| function.is_within_group).map(|key| &key.value);
         let trees: Vec<Tree> = function.call.arguments.iter().chain(ordered).cloned().collect();
         let types: Vec<SqlType> = trees.iter().map(|tree| tree.ty.without_typmod()).collect();
-        let rows = self.any_aggregate(&collected(function, trees.clone(), &types)?, env)?;
+        // The rows have only the types of the direct arguments. The call gets their values.
+        let (direct, aggregated) = trees.split_at(routine.direct_arguments.min(trees.len()));
+        let absent = direct.iter().map(|tree| Tree::constant(Datum::Null, tree.ty));
+        let fields = absent.chain(aggregated.iter().cloned()).collect();
+        let rows = self.any_aggregate(&collected(function, fields, &types)?, env)?;
+        let direct = self.all(direct, &env.inside(DIRECT_ARGUMENTS, false, false))?;
         let collation = match types.as_slice() {
             [ty] if !ty.is_array => rows.collation,
             _ => match self.collation_of_fields(&trees, env)? {
@@ -41,14 +47,14 @@ impl Compiler<'_> {
                 Derivation::Default => (rows.ty.element().row_definition())
                     .filter(|row| row.is_anonymous())
                     .and_then(|row| row.attributes.iter().find_map(|it| it.collation))
-                    .map_or(Derivation::Default, Derivation::Implicit),
+                    .map_or(common_collation(&direct)?, Derivation::Implicit),
                 derived => derived,
             },
         };
         let partition = partition_name(function, env);
         let partition = partition.map(|call| self.any_aggregate(&call, env)).transpose()?;
         self.calls_routines.set(true);
-        Ok(call_aggregate(routine, rows, partition, &types, collation)?)
+        Ok(call_aggregate(routine, rows, direct, partition, &types, collation)?)
     }
 
     /// The collation of arguments that are collected as rows, which have none. Those with a

@@ -5,11 +5,14 @@
 //! unless its table is grouped by its primary key: then the column joins the grouping, which
 //! changes no group. Inheritance children may repeat a key, so there a group shows its first value.
 
+mod repeated_rows;
+
 use common::sqlstate::SqlState;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::first_last::first_value;
-use datafusion::logical_expr::{Expr, when};
+use datafusion::logical_expr::{Expr, Volatility, when};
+use functions::effects::has_part;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use logical::nested::Nested;
@@ -24,6 +27,7 @@ use crate::context::{Compiler, plan_name};
 use crate::error::{CompileError, Result};
 use crate::expr::aggregates::named_aggregates;
 use crate::expr::positions::at_beginning;
+use crate::operators::groups::window_of;
 use crate::operators::repeated_arguments::replace;
 
 /// As in PostgreSQL.
@@ -50,6 +54,8 @@ pub(crate) struct Grouping {
     named: Vec<usize>,
     /// The values that are no keys, each with the column that shows the first of a group.
     dependent: Vec<(Column, Expr)>,
+    /// These direct arguments differ between the sets. They are expressions over the groups.
+    direct_columns: Vec<(Column, Expr)>,
 }
 
 impl Grouping {
@@ -125,7 +131,10 @@ impl Grouping {
         );
         let keys = self.keys.iter().map(|key| (key.name.clone(), key.compared.clone())).collect();
         let Some(sets) = &self.sets else { return compiler.groups(input, keys, calls) };
-        let mut groups = compiler.grouping_sets(input, &keys, sets, calls)?;
+        let mut groups = match self.direct_columns.is_empty() {
+            true => compiler.grouping_sets(input, &keys, sets, calls)?,
+            false => compiler.groups_of_repeated_rows(input, &self, sets, calls)?,
+        };
         // A key that a set leaves out is shown as NULL. The new column hides the old one of its
         // name.
         for key in &self.keys {
@@ -141,7 +150,46 @@ impl Grouping {
 
 impl Key {
     fn result(&self) -> Expr {
-        Expr::Column(self.shown.as_ref().map_or(&self.name, |(name, _)| name).clone())
+        Expr::Column(self.result_name().clone())
+    }
+
+    fn result_name(&self) -> &Column {
+        self.shown.as_ref().map_or(&self.name, |(name, _)| name)
+    }
+}
+
+/// These parts of an expression keep their values in a grouping set that omits an equal key, as
+/// they do in PostgreSQL, which has folded them into constants by then.
+#[derive(Clone, Copy)]
+pub(crate) enum Kept {
+    Nothing,
+    Literals,
+    /// These parts read neither a column nor the state of the session.
+    Constants,
+}
+
+impl Kept {
+    /// Chooses for an output, a sort key or a window function. A literal is a key where it is the
+    /// whole value, or the key of the window.
+    pub(crate) fn in_value(value: &Expr) -> Self {
+        let (partition, order) = window_of(value);
+        let mut keys = partition.iter().chain(order.iter().map(|key| &key.expr));
+        let is_key = value.as_literal().is_some() || keys.any(|key| !key.any_column_refs());
+        if is_key { Self::Nothing } else { Self::Literals }
+    }
+
+    fn has(self, expr: &Expr) -> bool {
+        let varies = |part: &Expr| match part {
+            Expr::ScalarFunction(call) => {
+                Nested::of(part).is_some() || call.func.signature().volatility == Volatility::Stable
+            }
+            _ => matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..)),
+        };
+        match self {
+            Self::Nothing => false,
+            Self::Literals => expr.as_literal().is_some(),
+            Self::Constants => !has_part(expr, varies),
+        }
     }
 }
 
@@ -323,12 +371,15 @@ impl Compiler<'_> {
     pub(crate) fn over_groups(
         &self,
         expr: Expr,
+        kept: Kept,
         grouping: &mut Grouping,
         scope: &Scope,
     ) -> Result<Expr> {
         let mut failure = None;
         let rewritten = expr.transform_down(|e| {
-            if let Some(key) = grouping.keys.iter().find(|k| k.value == e) {
+            if let Some(key) = grouping.keys.iter().find(|k| k.value == e)
+                && !(grouping.sets.is_some() && kept.has(&e))
+            {
                 return Ok(Transformed::new(key.result(), true, TreeNodeRecursion::Jump));
             }
             let is_system_column = || {
@@ -379,22 +430,33 @@ impl Compiler<'_> {
         }
     }
 
-    /// Refuses what ordered-set aggregates take once for a group, unless the group decides it.
-    pub(crate) fn check_direct_arguments(
+    /// Refuses what ordered-set aggregates take once for a group, unless the group decides it. The
+    /// plan gets the columns of the arguments that are the same in all sets.
+    pub(crate) fn with_direct_arguments(
         &self,
+        mut plan: Plan,
         collected: &Collected,
         grouping: &mut Grouping,
         scope: &Scope,
-    ) -> Result<()> {
+    ) -> Result<Plan> {
+        let explained = |error: CompileError| {
+            error.with_detail(
+                "Direct arguments of an ordered-set aggregate must use only grouped columns.",
+            )
+        };
         for argument in collected.direct_arguments.take() {
-            let decided = self.over_groups(argument, grouping, scope);
-            decided.map_err(|e| {
-                e.with_detail(
-                    "Direct arguments of an ordered-set aggregate must use only grouped columns.",
-                )
-            })?;
+            self.over_groups(argument, Kept::Constants, grouping, scope).map_err(explained)?;
         }
-        Ok(())
+        for (name, argument) in collected.direct_columns.take() {
+            let decided = self
+                .over_groups(argument.clone(), Kept::Constants, grouping, scope)
+                .map_err(explained)?;
+            match grouping.reads_omitted_key(&decided) {
+                true => grouping.direct_columns.push((name, decided)),
+                false => plan = self.with_column(plan, name, argument)?,
+            }
+        }
+        Ok(plan)
     }
 
     /// A column of a table whose primary key is among the keys, as one of the groups.
@@ -433,7 +495,7 @@ impl Compiler<'_> {
         in_subquery: bool,
     ) -> Result<Expr> {
         if let Some(value) = self.merged_values.borrow().get(column).filter(|_| !in_subquery) {
-            return self.over_groups(value.clone(), grouping, scope);
+            return self.over_groups(value.clone(), Kept::Literals, grouping, scope);
         }
         for table in &scope.tables {
             let Some(found) =

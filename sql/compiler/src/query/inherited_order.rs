@@ -84,7 +84,7 @@ impl Compiler<'_> {
         });
         let compared: Vec<&TypedExpr> = match is_distinct {
             true => parts.outputs.iter().map(|output| &output.value).collect(),
-            false => parts.distinct_on.iter().collect(),
+            false => parts.distinct_on.iter().map(|key| key.value(&parts.outputs)).collect(),
         };
         let compared_as = |key: &SortExpr| compared.iter().find(|value| is_key(value, key));
         let leading = keys.iter().take_while(|key| compared_as(key).is_some()).count();

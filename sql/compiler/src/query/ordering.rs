@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 
 use common::sqlstate::SqlState;
-use common::tasks::interrupt;
 use datafusion::logical_expr::{SortExpr, lit};
 use functions::collation::Derivation;
 use functions::resolve::{self, SortKey};
@@ -46,8 +45,15 @@ impl Compiler<'_> {
         let mut seen = HashSet::new();
         order.retain(|(at, ..)| seen.insert(*at));
         let mut on: Vec<usize> = Vec::new();
-        for value in parts.distinct_on {
-            interrupt::check();
+        for key in parts.distinct_on {
+            let value = key.value(&outputs);
+            // Two volatile outputs differ even if they are written alike.
+            if let OrderItem::Output(at) = key
+                && self.is_volatile(&value.expr)
+            {
+                on.extend((!on.contains(&at)).then_some(at));
+                continue;
+            }
             if on.iter().any(|at| outputs[*at].value.expr == value.expr) {
                 continue;
             }
@@ -55,7 +61,7 @@ impl Compiler<'_> {
             let (sorted, known) = (order.iter().map(|(at, ..)| *at), on.len());
             on.extend(sorted.filter(|at| outputs[*at].value.expr == value.expr));
             if on.len() == known {
-                on.push(index_among(value, &mut outputs));
+                on.push(index_among(value.clone(), &mut outputs));
             }
         }
         refuse_conflicts(&outputs, order.iter().map(|(at, ..)| *at).chain(on.iter().copied()))?;
@@ -165,7 +171,7 @@ impl Compiler<'_> {
         let order = order.collect::<Result<Vec<_>>>()?;
         let on = std::mem::take(&mut parts.distinct_on)
             .iter()
-            .map(position)
+            .map(|key| position(key.value(&parts.outputs)))
             .collect::<Result<Vec<_>>>()?;
         self.distinct_on(plan, &keys, &on, &order)
     }

@@ -6,16 +6,16 @@
 //! rewritten to read their results; and the projection, DISTINCT and the sort end it.
 
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use datafusion::common::Column;
 use datafusion::logical_expr::Expr;
 use functions::resolve::{self, AggregateCall};
 use functions::typed_expr::TypedExpr;
-use tree::{Expr as Tree, Kind, Query, Select, SortItem, Span};
+use tree::{Expr as Tree, GroupItem, Kind, Query, Select, SortItem, Span};
 
 use crate::context::Compiler;
 use crate::context::ctes::Ctes;
 use crate::context::environment::{Collected, Environment};
-use crate::context::grouping_sets::GroupingSets;
 use crate::context::placeholders::{SET, WINDOW, has_set, placeholders, replace_placeholders};
 use crate::context::plan::Plan;
 use crate::context::relation::{Output, Relation};
@@ -26,10 +26,11 @@ use crate::expr::positions::at_beginning;
 use crate::operators::groups::window_of;
 use crate::operators::repeated_arguments::replace;
 use crate::query::after_locks::LateColumns;
-use crate::query::grouping::Grouping;
+use crate::query::grouping::{Grouping, Kept};
 use crate::query::row_order::needs_order;
 
 /// One ORDER BY item, compiled: an output column by index, or an expression of its own.
+#[derive(Clone)]
 pub(crate) enum OrderItem {
     Output(usize),
     Value(TypedExpr),
@@ -42,7 +43,7 @@ type RowColumns<'a> = &'a mut dyn FnMut(&Plan, &Scope, &mut Expressions) -> Resu
 pub(crate) struct Expressions {
     pub(crate) outputs: Vec<Output>,
     pub(crate) order: Vec<(OrderItem, bool, bool)>,
-    pub(crate) distinct_on: Vec<TypedExpr>,
+    pub(crate) distinct_on: Vec<OrderItem>,
     having: Option<Expr>,
     /// What is not in the plan yet of [`Collected`].
     pub(super) windows: Vec<Expr>,
@@ -51,7 +52,10 @@ pub(crate) struct Expressions {
 }
 
 impl OrderItem {
+    /// Returns the value. This is an interruption point, because any number of short keys may name
+    /// one large output.
     pub(crate) fn value<'a>(&'a self, outputs: &'a [Output]) -> &'a TypedExpr {
+        interrupt::check();
         match self {
             Self::Output(at) => &outputs[*at].value,
             Self::Value(value) => value,
@@ -218,8 +222,14 @@ impl Compiler<'_> {
             (plan, results) = self.with_sets(plan, parts)?;
             grouping.with_sets(&results)?;
         }
-        parts.rewrite(|value| self.over_groups(value, &mut grouping, scope))?;
-        self.check_direct_arguments(collected, &mut grouping, scope)?;
+        let having = parts.having.take();
+        parts.rewrite(|value| {
+            let kept = Kept::in_value(&value);
+            self.over_groups(value, kept, &mut grouping, scope)
+        })?;
+        let having = having.map(|it| self.over_groups(it, Kept::Literals, &mut grouping, scope));
+        parts.having = having.transpose()?;
+        plan = self.with_direct_arguments(plan, collected, &mut grouping, scope)?;
         let mut aggregates = collected.aggregates.take();
         if aggregates.is_empty() && grouping.is_empty() {
             // One group of all rows, of which nothing is asked.
@@ -250,7 +260,7 @@ impl Compiler<'_> {
     fn with_row_order(&self, select: &Select, mut plan: Plan) -> Result<(Plan, Collected)> {
         let mut collected = Collected {
             has_groups: !select.group_by.is_empty(),
-            grouping_sets: GroupingSets::of(select),
+            has_grouping_sets: select.group_by.iter().any(|it| !matches!(it, GroupItem::Keys(_))),
             ..Collected::default()
         };
         if needs_order(select) {
@@ -308,11 +318,12 @@ impl Compiler<'_> {
         }
         let mut distinct_on = Vec::new();
         for tree in select.distinct.iter().flatten() {
+            interrupt::check();
             // A key that ORDER BY has too is compiled once, because it may be volatile.
             let sorted = order.iter().position(|it| it.value == *tree && !it.by_code_points);
             distinct_on.push(match sorted {
-                Some(at) => items[at].0.value(&outputs).clone(),
-                None => self.order_item(tree, &outputs, env)?.value(&outputs).clone(),
+                Some(at) => items[at].0.clone(),
+                None => self.order_item(tree, &outputs, env)?,
             });
         }
         Ok(Expressions {
@@ -375,8 +386,12 @@ impl Expressions {
     /// Set-returning functions come after a sort that none of them is a key of, and so after its
     /// DISTINCT ON.
     fn is_distinct_before_sets(&self) -> bool {
-        let mut keys =
-            self.order.iter().map(|(item, ..)| item.value(&self.outputs)).chain(&self.distinct_on);
+        let mut keys = self
+            .order
+            .iter()
+            .map(|(item, ..)| item)
+            .chain(&self.distinct_on)
+            .map(|item| item.value(&self.outputs));
         !self.distinct_on.is_empty()
             && !self.order.is_empty()
             && !keys.any(|key| has_set(&key.expr) || key.expr.is_volatile())
@@ -392,7 +407,8 @@ impl Expressions {
     /// Says all expressions over the next step's rows.
     fn rewrite(&mut self, mut step: impl FnMut(Expr) -> Result<Expr>) -> Result<()> {
         let outputs = self.outputs.iter_mut().map(|o| &mut o.value.expr);
-        let order = self.order.iter_mut().filter_map(|(item, ..)| match item {
+        let keys = self.order.iter_mut().map(|(item, ..)| item).chain(&mut self.distinct_on);
+        let keys = keys.filter_map(|item| match item {
             OrderItem::Value(value) => Some(&mut value.expr),
             OrderItem::Output(_) => None,
         });
@@ -402,12 +418,7 @@ impl Expressions {
             .iter_mut()
             .chain(sets)
             .chain(self.exported.iter_mut().map(|(_, value)| value));
-        for value in outputs
-            .chain(order)
-            .chain(self.distinct_on.iter_mut().map(|v| &mut v.expr))
-            .chain(self.having.iter_mut())
-            .chain(collected)
-        {
+        for value in outputs.chain(keys).chain(self.having.iter_mut()).chain(collected) {
             *value = step(std::mem::take(value))?;
         }
         Ok(())

@@ -9,7 +9,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, lit, when};
 use functions::effects::{fails_readily, has_part};
-use logical::relation::{Item, Relation, Subquery};
+use logical::relation::{Item, Relation, Subquery, is_count};
 use logical::slots::{Slot, SlotSet, column, slot_of, slots_in, substituted};
 
 use super::builder::{Builder, Subtree, rows_only};
@@ -139,9 +139,7 @@ impl<'a> Builder<'_, 'a> {
         if Usage::of_relation(self.planner.symbols, &grouped).may_fail {
             return rows_only();
         }
-        let counts = calls.iter().filter(|(_, call)| {
-            matches!(call.func.name().split('(').next(), Some("count" | "regr_count"))
-        });
+        let counts = calls.iter().filter(|(_, call)| is_count(call));
         let or_zero =
             |slot| Ok((slot, when(column(slot).is_null(), lit(0_i64)).otherwise(column(slot))?));
         let afterwards = counts.map(|(slot, _)| or_zero(*slot)).collect::<Result<_>>()?;
