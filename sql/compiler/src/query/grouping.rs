@@ -97,7 +97,10 @@ impl Grouping {
                 },
             )
         };
-        args.iter().map(compared).collect()
+        let args = args.iter().inspect(|_| common::tasks::interrupt::check());
+        let mut all = args.map(compared).collect::<Result<Vec<_>>>()?;
+        // Each argument makes the plan's expression higher, but only the last ones have a bit.
+        Ok(all.split_off(all.len().saturating_sub(i32::BITS as usize)))
     }
 
     /// The aggregation on a plan.
