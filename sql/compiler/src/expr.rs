@@ -8,6 +8,7 @@
 //! | `call`, `routines` | calls of built-in and of user-defined functions |
 //! | `aggregates`, `hypothetical`, `user_aggregates`, `windows` | aggregates and window functions |
 //! | `direct_arguments` | ordered-set aggregates under grouping sets |
+//! | `relabelled_keys` | keys of grouping sets that differ only in their type or collation |
 //! | `case`, `json` | CASE; the functions of SQL/JSON |
 //! | `subquery` | subqueries in expressions |
 //! | `domain` | domain constraints |
@@ -29,6 +30,7 @@ pub(crate) mod json;
 
 pub(crate) mod operators;
 pub(crate) mod positions;
+pub(crate) mod relabelled_keys;
 pub(crate) mod routines;
 pub(crate) mod rows;
 pub(crate) mod standalone;
@@ -46,7 +48,7 @@ use common::sqlstate::SqlState;
 use common::tasks::stack;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
-use functions::collation::Derivation;
+use functions::collation::{Derivation, collate};
 use functions::context::CastContext;
 use functions::evaluation::chains::conjunction;
 use functions::resolve;
@@ -60,6 +62,7 @@ use crate::context::outer_references::outer_reference;
 use crate::context::scope::{Scope, ScopeColumn};
 use crate::error::{CompileError, Result};
 use crate::expr::positions::placed;
+use crate::expr::relabelled_keys::converted;
 
 /// A set-returning function where no rows can come out.
 pub(crate) fn sets_not_allowed(what: &str) -> CompileError {
@@ -127,9 +130,11 @@ impl Compiler<'_> {
             Kind::Array(elements) => self.array(elements, tree.ty, env),
             Kind::Row(entries) => self.all(entries, env).map(rows::constructor),
             Kind::Case(case) => self.case(case, env),
-            Kind::Cast(value, kind) => self.cast(value, tree.ty, *kind, env),
-            Kind::Collate(value, collation) => {
-                Ok(functions::collation::collate(self.expression(value, env)?, *collation)?)
+            Kind::Cast(value, kind) => converted(tree, self.expression(value, env)?, env, |it| {
+                self.cast(value, it, tree.ty, *kind)
+            }),
+            Kind::Collate(value, to) => {
+                Ok(converted(tree, self.expression(value, env)?, env, |it| collate(it, *to))?)
             }
             Kind::Call(call) => self.function(call, env),
             Kind::Aggregate(call) if call.is_within_group => self.ordered_set(call, env),
@@ -138,15 +143,15 @@ impl Compiler<'_> {
         }
     }
 
+    /// Casts `value`, which is the compiled form of `tree`.
     fn cast(
         &self,
         tree: &Tree,
+        value: TypedExpr,
         ty: SqlType,
         kind: CastKind,
-        env: &Environment<'_>,
     ) -> Result<TypedExpr> {
-        let cast =
-            resolve::coerce(&self.cx(), self.expression(tree, env)?, ty, cast_context(kind))?;
+        let cast = resolve::coerce(&self.cx(), value, ty, cast_context(kind))?;
         // Whoever stores a value, or takes it as an argument, checks its domain.
         let is_checked = match kind {
             CastKind::Explicit => true,

@@ -31,6 +31,8 @@ pub(crate) struct Collected {
     pub(crate) has_groups: bool,
     /// The GROUP BY has grouping sets.
     pub(crate) has_grouping_sets: bool,
+    /// These keys of the grouping sets are wrapped so many times, to keep them apart from others.
+    pub(crate) relabelled_keys: Vec<(tree::Expr, usize)>,
     /// The order in which FROM gives the rows, for the aggregates that depend on it.
     pub(crate) row_order: Option<SortKey>,
 }

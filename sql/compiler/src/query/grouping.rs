@@ -7,13 +7,16 @@
 
 mod repeated_rows;
 
+use common::collations::Collation;
 use common::sqlstate::SqlState;
+use common::types::Scalar;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::first_last::first_value;
 use datafusion::logical_expr::{Expr, Volatility, when};
 use functions::effects::has_part;
 use functions::resolve;
+use functions::routines::as_call;
 use functions::typed_expr::TypedExpr;
 use logical::nested::Nested;
 use tree::{Expr as Tree, GroupItem, Kind, Select};
@@ -37,6 +40,8 @@ const SETS_MAX: usize = 4096;
 #[derive(Clone)]
 struct Key {
     value: Expr,
+    /// The type and the collation, which `value` does not show.
+    kind: (Scalar, Option<Collation>),
     /// The form by which values are compared, and its column in the groups.
     compared: Expr,
     name: Column,
@@ -48,6 +53,7 @@ struct Key {
 #[derive(Clone, Default)]
 pub(crate) struct Grouping {
     keys: Vec<Key>,
+    has_sets: bool,
     /// GROUPING SETS: indexes in `keys`.
     sets: Option<Vec<Vec<usize>>>,
     /// The output columns that it names.
@@ -223,12 +229,12 @@ impl Compiler<'_> {
             return Ok(None);
         }
         let (is_distinct, items) = (select.has_distinct_groups, &select.group_by);
-        let mut grouping = Grouping::default();
+        let has_sets = env.collected.is_some_and(|it| it.has_grouping_sets);
+        let mut grouping = Grouping { has_sets, ..Grouping::default() };
         // The product of the items' sets; a plain item is a set of one.
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
-        let mut has_sets = false;
         for item in items {
-            let choices = self.group_item(item, outputs, env, &mut grouping, &mut has_sets)?;
+            let choices = self.group_item(item, outputs, env, &mut grouping)?;
             check_set_count(sets.len() * choices.len())?;
             sets = sets
                 .iter()
@@ -255,26 +261,22 @@ impl Compiler<'_> {
         outputs: &mut [Output],
         env: &Environment<'_>,
         grouping: &mut Grouping,
-        has_sets: &mut bool,
     ) -> Result<Vec<Vec<usize>>> {
         Ok(match item {
             GroupItem::Sets(sets) => {
-                *has_sets = true;
                 let mut all = Vec::with_capacity(sets.len());
                 for set in sets {
-                    all.extend(self.group_item(set, outputs, env, grouping, has_sets)?);
+                    all.extend(self.group_item(set, outputs, env, grouping)?);
                     check_set_count(all.len())?;
                 }
                 all
             }
             GroupItem::Rollup(parts) => {
-                *has_sets = true;
                 check_set_count(parts.len() + 1)?;
                 let parts = self.group_lists(parts, outputs, env, grouping)?;
                 (0..=parts.len()).rev().map(|n| each_once(&parts[..n])).collect()
             }
             GroupItem::Cube(parts) => {
-                *has_sets = true;
                 let parts = self.group_lists(parts, outputs, env, grouping)?;
                 let width = u32::try_from(parts.len()).unwrap_or(u32::MAX);
                 if width > 12 {
@@ -354,19 +356,27 @@ impl Compiler<'_> {
     }
 
     fn add_key(&self, value: TypedExpr, grouping: &mut Grouping) -> Result<usize> {
-        if let Some(at) = grouping.keys.iter().position(|k| k.value == value.expr) {
-            return Ok(at);
-        }
         let cx = self.cx();
         let original = value.expr.clone();
         let value = resolve::settle_unknown(&cx, value)?;
+        let kind = (value.ty.scalar, value.collation.collation());
         let compared = resolve::group_key_expr(&cx, value.clone())?;
+        for (at, key) in grouping.keys.iter().enumerate().filter(|(_, it)| it.value == original) {
+            if key.kind != kind && grouping.has_sets {
+                return Err(CompileError::unsupported(
+                    "grouping sets with keys that differ only by a cast or COLLATE inside them",
+                ));
+            }
+            if key.kind == kind || key.compared == compared.expr {
+                return Ok(at);
+            }
+        }
         let new_name = |label| Column::from_name(plan_name(label, &self.unique("k")));
         let shown = (compared.expr != value.expr).then(|| (new_name("first"), value.expr));
         // A column keeps its name, so that the references of subqueries still find it.
         let own = compared.expr.try_as_col().filter(|_| !has_set(&compared.expr));
         let name = own.cloned().unwrap_or_else(|| new_name("key"));
-        grouping.keys.push(Key { value: original, compared: compared.expr, name, shown });
+        grouping.keys.push(Key { value: original, kind, compared: compared.expr, name, shown });
         Ok(grouping.keys.len() - 1)
     }
 
@@ -381,9 +391,18 @@ impl Compiler<'_> {
         let mut failure = None;
         let rewritten = expr.transform_down(|e| {
             if let Some(key) = grouping.keys.iter().find(|k| k.value == e)
-                && !(grouping.sets.is_some() && kept.has(&e))
+                && !(grouping.has_sets && kept.has(&e) && !self.is_volatile(&e))
             {
                 return Ok(Transformed::new(key.result(), true, TreeNodeRecursion::Jump));
+            }
+            if matches!(kept, Kept::Literals) && self.ends_ordered_set(&e) {
+                return Ok(match self.over_groups(e, Kept::Constants, grouping, scope) {
+                    Ok(call) => Transformed::new(call, true, TreeNodeRecursion::Jump),
+                    Err(error) => {
+                        failure = Some(error);
+                        Transformed::new(Expr::default(), false, TreeNodeRecursion::Stop)
+                    }
+                });
             }
             let is_system_column = || {
                 let mut system = scope.tables.iter().flat_map(|item| &item.system);
@@ -433,6 +452,12 @@ impl Compiler<'_> {
         }
     }
 
+    /// Whether this is the call that gives a user-defined aggregate its direct arguments.
+    fn ends_ordered_set(&self, expr: &Expr) -> bool {
+        let routine = as_call(expr).and_then(|it| self.settings.routines.by_oid(it.invocation.oid));
+        routine.is_some_and(|it| it.direct_arguments > 0)
+    }
+
     /// Refuses what ordered-set aggregates take once for a group, unless the group decides it. The
     /// plan gets the columns of the arguments that are the same in all sets.
     pub(crate) fn with_direct_arguments(
@@ -479,11 +504,8 @@ impl Compiler<'_> {
             return Ok(Expr::Column(name));
         }
         // Its type need not have an equality: all rows of a group have the very same bytes.
-        let ty = if resolve::check_equality(value.ty).is_ok() {
-            value.ty
-        } else {
-            common::types::Scalar::Bytea.into()
-        };
+        let ty =
+            if resolve::check_equality(value.ty).is_ok() { value.ty } else { Scalar::Bytea.into() };
         let at = self.add_key(TypedExpr { ty, ..value.clone() }, grouping)?;
         grouping.sets.iter_mut().flatten().for_each(|set| set.push(at));
         Ok(grouping.keys[at].result())

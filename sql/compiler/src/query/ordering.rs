@@ -54,14 +54,15 @@ impl Compiler<'_> {
                 on.extend((!on.contains(&at)).then_some(at));
                 continue;
             }
-            if on.iter().any(|at| outputs[*at].value.expr == value.expr) {
+            let is_same = |at: &usize| self.group_alike(&outputs[*at].value, value);
+            if on.iter().any(is_same) {
                 continue;
             }
             // The select list may have a value twice, and ORDER BY may name either.
             let (sorted, known) = (order.iter().map(|(at, ..)| *at), on.len());
-            on.extend(sorted.filter(|at| outputs[*at].value.expr == value.expr));
+            on.extend(sorted.filter(is_same));
             if on.len() == known {
-                on.push(index_among(value.clone(), &mut outputs));
+                on.push(index_among(value.clone(), &mut outputs, |a, b| self.group_alike(a, b)));
             }
         }
         refuse_conflicts(&outputs, order.iter().map(|(at, ..)| *at).chain(on.iter().copied()))?;
@@ -162,24 +163,29 @@ impl Compiler<'_> {
     /// Carries out DISTINCT ON before the select list is computed.
     pub(crate) fn first_of_each(&self, plan: Plan, parts: &mut Expressions) -> Result<Plan> {
         let mut keys = Vec::new();
-        let mut position = |value: &TypedExpr| {
-            Ok(index_among(resolve::settle_unknown(&self.cx(), value.clone())?, &mut keys))
+        let settled = |item: &OrderItem| {
+            resolve::settle_unknown(&self.cx(), item.value(&parts.outputs).clone())
         };
         let order = parts.order.iter().map(|(item, descending, nulls)| {
-            Ok((position(item.value(&parts.outputs))?, *descending, *nulls))
+            let at = index_among(settled(item)?, &mut keys, |a, b| self.sort_alike(a, b));
+            Ok((at, *descending, *nulls))
         });
         let order = order.collect::<Result<Vec<_>>>()?;
         let on = std::mem::take(&mut parts.distinct_on)
             .iter()
-            .map(|key| position(key.value(&parts.outputs)))
+            .map(|key| Ok(index_among(settled(key)?, &mut keys, |a, b| self.group_alike(a, b))))
             .collect::<Result<Vec<_>>>()?;
         self.distinct_on(plan, &keys, &on, &order)
     }
 }
 
 /// The index of a value among outputs, to which it is added if it is new.
-fn index_among(value: TypedExpr, outputs: &mut Vec<Output>) -> usize {
-    outputs.iter().position(|output| output.value.expr == value.expr).unwrap_or_else(|| {
+fn index_among(
+    value: TypedExpr,
+    outputs: &mut Vec<Output>,
+    is_same: impl Fn(&TypedExpr, &TypedExpr) -> bool,
+) -> usize {
+    outputs.iter().position(|output| is_same(&output.value, &value)).unwrap_or_else(|| {
         outputs.push(Output { name: String::new(), value, origin: None });
         outputs.len() - 1
     })

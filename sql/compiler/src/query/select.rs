@@ -23,6 +23,7 @@ use crate::context::scope::Scope;
 use crate::context::sort_keys::sorted_by;
 use crate::error::{CompileError, Result};
 use crate::expr::positions::at_beginning;
+use crate::expr::relabelled_keys::relabelled_keys;
 use crate::operators::groups::window_of;
 use crate::operators::repeated_arguments::replace;
 use crate::query::after_locks::LateColumns;
@@ -263,6 +264,9 @@ impl Compiler<'_> {
             has_grouping_sets: select.group_by.iter().any(|it| !matches!(it, GroupItem::Keys(_))),
             ..Collected::default()
         };
+        if collected.has_grouping_sets {
+            collected.relabelled_keys = relabelled_keys(select);
+        }
         if needs_order(select) {
             plan = self.in_inherited_order(plan, select.filter.is_some())?;
             collected.row_order = self.number_at_sort(&mut plan.relation)?;
@@ -374,7 +378,7 @@ impl Compiler<'_> {
         let value = self.expression(tree, env)?;
         // The same expression as an output column: that column.
         let is_same =
-            |o: &Output| o.value.expr == value.expr && o.value.collation == value.collation;
+            |o: &Output| o.value.collation == value.collation && self.sort_alike(&o.value, &value);
         match outputs.iter().position(is_same) {
             Some(at) => Ok(OrderItem::Output(at)),
             None => Ok(OrderItem::Value(value)),
