@@ -87,7 +87,11 @@ impl SessionState {
     /// Before a commit that needs the rows at their owners.
     async fn finish_writes(&mut self) -> Result<(), Report> {
         self.flush().await?;
-        if self.transaction.has_deferred() { run_deferred(self, None).await } else { Ok(()) }
+        // A deferred trigger may write rows whose checks and triggers are deferred in turn.
+        while self.transaction.has_deferred() {
+            run_deferred(self, None).await?;
+        }
+        Ok(())
     }
 
     /// Sends the transaction's buffered writes to their owners.
