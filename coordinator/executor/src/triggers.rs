@@ -400,6 +400,19 @@ fn is_assigned(
     }
 }
 
+/// Whether triggers must know of any of these rows. Each partition has its own triggers.
+pub(crate) fn need_any(session: &SessionState, events: &[RowEvent]) -> Result<bool, Report> {
+    let view = session.view();
+    let mut seen = HashSet::new();
+    for event in events.iter().filter(|event| seen.insert(event.table)) {
+        let target = session.target_table(&view, event.table)?;
+        if target.is_some_and(|target| target.fires_after_rows()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Of what was written, the rows that triggers must know of.
 pub(crate) fn after_row_events(
     session: &SessionState,

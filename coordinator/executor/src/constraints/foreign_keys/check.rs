@@ -79,7 +79,7 @@ pub(crate) async fn look_early(session: &mut SessionState) -> Result<(), Report>
         ));
     }
     if session.statement.row_events.len() < EARLY_FROM
-        || !triggers::after_row_events(session, &session.statement.row_events[..1])?.is_empty()
+        || triggers::need_any(session, &session.statement.row_events)?
     {
         return Ok(());
     }
