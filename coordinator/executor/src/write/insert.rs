@@ -220,7 +220,12 @@ impl RowWriter {
         if self.runs_code {
             self.settle(session).await?;
         }
-        foreign_keys::check::look_early(session).await
+        foreign_keys::check::look_early(session).await?;
+        // A lock does not keep the statement's own functions from removing what was found.
+        if self.runs_code {
+            session.statement.found_keys.clear();
+        }
+        Ok(())
     }
 
     /// Commits (outside a block) what was added.
