@@ -14,7 +14,7 @@ use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, IndexColumn, Table, UniqueConstraint};
 use catalog::state::CatalogState;
 use common::collations::has_texts;
-use common::datum::Datum;
+use common::datum::{Datum, are_identical};
 use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -133,7 +133,9 @@ pub(super) async fn check(
         let values =
             |row: &Option<Vec<Datum>>| row.as_ref().map_or(Ok(None), |row| constraint.values(row));
         let old = values(&row.old)?;
-        written.extend(values(&row.new)?.filter(|new| Some(new) != old.as_ref()));
+        // A pending check finds its row by the very values, so another form of them is a change.
+        let is_changed = |new: &Vec<Datum>| old.as_ref().is_none_or(|old| !are_identical(old, new));
+        written.extend(values(&row.new)?.filter(is_changed));
     }
     constraint.lock(session, &written, LockMode::ForUpdate).await?;
     constraint.refuse_empty(session, Some(&written)).await?;
