@@ -11,6 +11,7 @@ use common::error::{ErrorKind, Report};
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use executor::session::newest_rows::NewestRows;
 use executor::transaction_control::end_implicit;
 use syntax::statement::Statement;
 use syntax::statement::role::RoleStatement;
@@ -18,7 +19,7 @@ use syntax::table::action::TableAction;
 
 use crate::change::consequences::Consequences;
 use crate::change::table_locks::release_locks_of_steps;
-use crate::change::transaction::{NewestRows, end_alone, refuse_in_block};
+use crate::change::transaction::{end_alone, refuse_in_block};
 use crate::database::schemas::{create_schema, rename_schema};
 use crate::database::{databases, extension};
 use crate::dispatch::drop_owned::drop_objects;

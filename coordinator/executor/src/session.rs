@@ -7,6 +7,7 @@ pub mod call_frame;
 pub mod call_stack;
 pub mod definer;
 pub mod job_code;
+pub mod newest_rows;
 pub mod prepared_statements;
 mod roles;
 mod settings;

@@ -22,11 +22,11 @@ use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use executor::session::SessionState;
+use executor::session::newest_rows::NewestRows;
 use partition::key::KeyColumn;
 use schema::partition_routing::key_parts;
 use schema::schema_view::SchemaView;
 
-use crate::change::transaction::NewestRows;
 use crate::definition::table_builder::compare_bytes;
 use crate::dependency::{
     body_dependents, cast_dependents, remaining_callers, remaining_parts, temporary_keys,

@@ -1,7 +1,5 @@
-//! The transaction around a statement: reading past its snapshot, ending an implicit one, and
-//! refusing statements that cannot run in the current one.
-
-use std::sync::Arc;
+//! The transaction around a statement: ending an implicit one, and refusing statements that cannot
+//! run in the current one.
 
 use catalog::objects::Table;
 use common::error::Report;
@@ -10,36 +8,9 @@ use executor::constraints::unique_keys;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::transaction_control::end_implicit;
-use txn::snapshots::Snapshot;
 
 use crate::change::object_locks::{lock_claims, outdated};
 use crate::change::table_locks::release_locks_of_steps;
-
-/// A session that reads the newest rows whatever its transaction's snapshot, until this is dropped.
-/// A schema change must copy and validate all the rows that there are.
-pub(crate) struct NewestRows<'a> {
-    session: &'a mut SessionState,
-    snapshot: Option<Arc<Snapshot>>,
-}
-
-impl<'a> NewestRows<'a> {
-    /// A transaction that keeps a snapshot takes it first, if it has none yet.
-    pub(crate) async fn of(session: &'a mut SessionState) -> Result<Self, Report> {
-        session.transaction.begin_query(&session.coordinator).await?;
-        let snapshot = session.transaction.exchange_snapshot(None);
-        Ok(Self { session, snapshot })
-    }
-
-    pub(crate) fn session(&mut self) -> &mut SessionState {
-        self.session
-    }
-}
-
-impl Drop for NewestRows<'_> {
-    fn drop(&mut self) {
-        self.session.transaction.exchange_snapshot(self.snapshot.take());
-    }
-}
 
 /// Ends a statement: locks what it has claimed, and ends its transaction if it stands alone.
 pub(crate) async fn end_alone(

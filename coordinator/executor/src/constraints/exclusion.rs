@@ -38,6 +38,7 @@ use types::value::text_output::to_text;
 use crate::inner_queries::{index_names, index_value, is_present, rows_with};
 use crate::locks::lock_rows::lock_values;
 use crate::session::SessionState;
+use crate::session::newest_rows::NewestRows;
 
 /// So many rows are always checked one by one where that reads the table, and where it reads an
 /// index.
@@ -192,10 +193,10 @@ pub(super) async fn rows_in_newest(
     parameters: Vec<(SqlType, Datum)>,
     types: &[SqlType],
 ) -> Result<Vec<Vec<Datum>>, Report> {
-    let snapshot = session.transaction.exchange_snapshot(None);
+    let mut newest = NewestRows::of(session).await?;
+    let session = newest.session();
     let events = std::mem::take(&mut session.statement.row_events);
     let rows = rows_with(session, query, parameters, types).await;
-    session.transaction.exchange_snapshot(snapshot);
     session.statement.row_events = events;
     rows
 }

@@ -27,6 +27,7 @@ use crate::inner_queries::{index_names, index_value, is_present, rows_with};
 use crate::locks::key_slots;
 use crate::locks::lock_rows::{lock_at, lock_keys, lock_rows};
 use crate::session::SessionState;
+use crate::session::newest_rows::NewestRows;
 
 /// One unique key of a table.
 pub struct UniqueKey<'a> {
@@ -206,9 +207,9 @@ pub async fn check(
         many if many > NAMED_MAX => (true.into(), Vec::new()),
         _ => has_one_of(&target.table, &index, written),
     };
-    let snapshot = session.transaction.exchange_snapshot(None);
+    let mut newest = NewestRows::of(session).await?;
+    let session = newest.session();
     let found = duplicated_among(session, &state, &target.table, &index, among, parameters).await;
-    session.transaction.exchange_snapshot(snapshot);
     let Some(key) = found? else { return Ok(()) };
     let message = format!("duplicate key value violates unique constraint \"{}\"", unique.name);
     let report = Report::new(SqlState::UNIQUE_VIOLATION, message)
