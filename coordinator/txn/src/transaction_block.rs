@@ -47,7 +47,8 @@ struct Block {
     snapshot: Option<Arc<Snapshot>>,
     /// The stale snapshot that it was given, which followers may serve.
     stale: Option<Timestamp>,
-    reads: Option<Arc<ReadLog>>,
+    /// Of a serializable block. They stay while its snapshot is exchanged.
+    reads: Option<SerializableReads>,
     transaction: Option<Transaction>,
     savepoints: Vec<Savepoint>,
     /// What foreign keys demand before the commit.
@@ -56,12 +57,12 @@ struct Block {
 
 impl Block {
     fn read_at(&mut self, snapshot: Arc<Snapshot>) {
+        self.reads = (self.modes.isolation == Isolation::Serializable)
+            .then(|| SerializableReads { snapshot: snapshot.at(), log: Arc::default() });
         self.snapshot = Some(snapshot);
-        self.reads = (self.modes.isolation == Isolation::Serializable).then(Arc::default);
         // LOCK TABLE has begun the work before the snapshot.
-        let reads = self.serializable_reads();
         if let Some(transaction) = &mut self.transaction {
-            transaction.validate(reads);
+            transaction.validate(self.reads.clone());
         }
         self.note_snapshot();
     }
@@ -83,11 +84,6 @@ impl Block {
         if let Some(transaction) = &mut self.transaction {
             transaction.note_lock_reads(is_due);
         }
-    }
-
-    fn serializable_reads(&self) -> Option<SerializableReads> {
-        let (snapshot, log) = (self.snapshot.as_ref()?.at(), Arc::clone(self.reads.as_ref()?));
-        Some(SerializableReads { snapshot, log })
     }
 }
 
@@ -232,7 +228,7 @@ impl TransactionBlock {
 
     /// Notes what a serializable block reads.
     pub fn reads(&self) -> Option<&Arc<ReadLog>> {
-        self.0.as_ref()?.reads.as_ref()
+        self.0.as_ref()?.reads.as_ref().map(|reads| &reads.log)
     }
 
     /// The block's transaction, if it has begun one.
@@ -395,7 +391,7 @@ impl TransactionBlock {
         let Some(block) = self.0.as_mut().filter(|block| !block.failed) else { return Ok(None) };
         if block.transaction.is_none() {
             let mut transaction = Transaction::begin(coordinator).await?;
-            transaction.validate(block.serializable_reads());
+            transaction.validate(block.reads.clone());
             block.transaction = Some(transaction);
             block.note_savepoints();
             block.note_snapshot();
