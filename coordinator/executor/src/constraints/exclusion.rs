@@ -24,6 +24,7 @@ use partition::key::{KeyColumn, KeySchema};
 use query::inverted::{is_inverted, searched_columns};
 use query::stored_expression::IndexedValues;
 use rpc::worker_api::LockMode;
+use schema::isolation::concurrent_change;
 use schema::names::collation_name;
 use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
@@ -114,9 +115,17 @@ pub(crate) async fn keeps_out(
         let constraint = Constraint::new(session, target, definition)?;
         let Some(values) = constraint.values(row)? else { continue };
         constraint.lock(session, std::slice::from_ref(&values), LockMode::ForUpdate).await?;
-        if constraint.has_more_conflicts(session, values, 0).await? {
-            return Ok(true);
+        if !constraint.has_more_conflicts(session, values.clone(), 0).await? {
+            continue;
         }
+        // A transaction that keeps its snapshot must not give way to a row that it cannot see.
+        if session.transaction.snapshot().is_some() {
+            let (query, parameters) = (constraint.more_conflicts(0), constraint.parameters(values));
+            if rows_with(session, query, parameters, &[Scalar::Text.into(); 2]).await?.is_empty() {
+                return Err(concurrent_change(false));
+            }
+        }
+        return Ok(true);
     }
     Ok(false)
 }
@@ -402,11 +411,15 @@ impl<'a> Constraint<'a> {
         values: Vec<Datum>,
         count: usize,
     ) -> Result<bool, Report> {
+        Ok(newest(session, self.more_conflicts(count), self.parameters(values)).await?.is_some())
+    }
+
+    /// A query that has a row if more than `count` rows conflict with its parameters.
+    fn more_conflicts(&self, count: usize) -> Query {
         // A LIMIT would invite a scan that hopes for an early match, and mostly there is none.
         let rows = self.select(no_keys()).filtered(self.each(Element::compared));
         let having = Some(Expr::from(Call::count()).binary(">", Expr::number(count)));
-        let query = Select { having, ..rows }.into();
-        Ok(newest(session, query, self.parameters(values)).await?.is_some())
+        Select { having, ..rows }.into()
     }
 
     /// A conflict of a row with these values, if such a row is still there. That the row conflicts
