@@ -124,8 +124,10 @@ pub(crate) struct Round {
     assigned: Assigned,
     /// The rows that AFTER triggers must know of.
     pub events: Vec<RowEvent>,
-    /// The constraints whose actions have run in it, each for deleted rows or for changed ones.
-    pub actions: HashSet<(Oid, bool)>,
+    /// The constraints whose actions have run in it, each with the number of its first task.
+    pub actions: HashSet<(Oid, usize)>,
+    /// How many events there were after each of its actions.
+    pub action_ends: Vec<usize>,
 }
 
 impl Round {

@@ -51,8 +51,8 @@ pub(super) async fn carry_out(
     gone: &[RemovedParent],
     rounds: &mut [Round],
 ) -> Result<Option<(usize, Report)>, Report> {
-    let Some(RemovedParent { action, new, .. }) = gone.first() else { return Ok(None) };
-    let done = |key: &Arc<CompiledKey>| (key.definition.oid, new.is_some());
+    let Some(RemovedParent { number, action, new, .. }) = gone.first() else { return Ok(None) };
+    let done = |key: &Arc<CompiledKey>| (key.definition.oid, *number);
     if rounds.last().is_some_and(|round| round.actions.contains(&done(key))) {
         return Ok(None);
     }

@@ -229,15 +229,18 @@ async fn run(
     mut missing: Option<&mut HashSet<Bytes>>,
     rounds: &mut [Round],
 ) -> Result<(), Report> {
-    // Deletions and updates of a constraint's rows apart: they may have other actions.
-    let mut gone: BTreeMap<(Oid, bool), Vec<RemovedParent>> = BTreeMap::new();
+    // Deletions and updates of a constraint's rows apart: they may have other actions. So are the
+    // changes of each earlier action: two of them may have changed one row, one after the other.
+    let mut gone: BTreeMap<(Oid, usize, bool), Vec<RemovedParent>> = BTreeMap::new();
+    let ends = rounds.iter().nth_back(1).map(|it| it.action_ends.clone()).unwrap_or_default();
     let mut referencing: BTreeMap<Oid, Vec<Reference>> = BTreeMap::new();
     for task in tasks {
         let key = &keys[&task.constraint];
         match task.what {
             What::Gone { action, old, new, .. } => {
                 let canonical = key.canonical(&old)?;
-                let gone = gone.entry((task.constraint, new.is_some())).or_default();
+                let cause = ends.partition_point(|end| *end <= task.number);
+                let gone = gone.entry((task.constraint, cause, new.is_some())).or_default();
                 gone.push(RemovedParent { number: task.number, action, canonical, old, new });
             }
             What::Referencing { storage, row, values } => {
@@ -253,7 +256,7 @@ async fn run(
         }
     }
     let mut violations: Vec<Violation> = Vec::new();
-    for ((constraint, _), rows) in gone {
+    for ((constraint, ..), rows) in gone {
         let key = &keys[&constraint];
         let violation = match rows[0].action {
             _ if key.definition.has_period => {
@@ -275,6 +278,9 @@ async fn run(
             }
         };
         violations.extend(violation.map(|(number, report)| (number, constraint, report)));
+        if let Some(round) = rounds.last_mut() {
+            round.action_ends.push(session.statement.row_events.len());
+        }
     }
     for (constraint, rows) in referencing {
         let violation =
