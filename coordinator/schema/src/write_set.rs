@@ -193,9 +193,9 @@ impl WriteSet {
         })
     }
 
-    /// The event of the last row that has one.
-    pub fn last_event(&mut self) -> Option<&mut RowEvent> {
-        self.events.last_mut()
+    /// The events of its rows, in their order.
+    pub fn events_mut(&mut self) -> &mut [RowEvent] {
+        &mut self.events
     }
 
     /// The rows that foreign keys must know of; they are not given again.

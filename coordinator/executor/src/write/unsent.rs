@@ -104,8 +104,18 @@ impl Unsent {
 
     /// Works on the event of the last row that has one, which a function may have sent since.
     pub(crate) fn with_last_event(&self, work: impl FnOnce(&mut RowEvent)) {
+        self.with_latest_event(|_| true, work);
+    }
+
+    /// The same for the last event that meets a condition.
+    pub(crate) fn with_latest_event(
+        &self,
+        is_wanted: impl Fn(&RowEvent) -> bool,
+        work: impl FnOnce(&mut RowEvent),
+    ) {
         let batch = &mut *self.batch.lock();
-        if let Some(event) = batch.current.writes.last_event().or(batch.events.last_mut()) {
+        let events = batch.events.iter_mut().chain(batch.current.writes.events_mut());
+        if let Some(event) = events.rev().find(|event| is_wanted(event)) {
             work(event);
         }
     }

@@ -19,6 +19,7 @@ use logical::LogicalQuery;
 use rpc::worker_api::{LockMode, Precondition};
 use schema::target_table::TargetTable;
 use schema::target_tree::{Member, TargetTree};
+use schema::write_set::RowEvent;
 
 use crate::prepared::Prepared;
 use crate::read::local_rows::PlanInputs;
@@ -252,14 +253,21 @@ pub(crate) async fn write_changed(
     if !remove(session, target, &old, unsent).await? {
         return Ok(None);
     }
-    unsent.with_last_event(|event| {
-        if event.table == target.table.oid && event.key == old.key {
-            event.moved_to = Some(target.stored(new.clone(), None));
-        }
-    });
+    let is_removal = |event: &RowEvent| {
+        event.table == target.table.oid && event.key == old.key && event.new.is_none()
+    };
+    let mut has_event = false;
+    unsent.with_last_event(|event| has_event = is_removal(event));
     let checks = (checks, &RowCheckKind::Updated);
-    Box::pin(add_row(session, targets, checks, &mut RowIds::default(), member.shown(new), unsent))
-        .await
+    let mut row_ids = RowIds::default();
+    let added = add_row(session, targets, checks, &mut row_ids, member.shown(new), unsent);
+    let added = Box::pin(added).await?;
+    // The other partition's triggers may change the row, or leave it deleted.
+    if let Some(added) = added.as_ref().filter(|_| has_event) {
+        let moved = target.stored(member.placed(added.row.clone()), None);
+        unsent.with_latest_event(is_removal, |event| event.moved_to = Some(moved));
+    }
+    Ok(added)
 }
 
 /// Checks and adds new visible values of a row. Every update that has a plan ends here, with the
