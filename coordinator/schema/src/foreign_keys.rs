@@ -115,14 +115,15 @@ impl CompiledKey {
             RowExpression::compile(&bound.expr, &[("t", &[from])], &[], to, settings)
         };
         let (mut conversions, mut assigned) = (Vec::new(), Vec::new());
-        for (from, to) in child_types.iter().zip(&parent_types) {
+        for ((from, to), (at, _)) in child_types.iter().zip(&parent_types).zip(&child_columns) {
             conversions.push(match comparison(*from, *to) {
                 Some(true) if from.scalar == to.scalar => Conversion::Same,
                 Some(true) => Conversion::Integers(to.scalar),
                 _ if narrows(*from, *to) => Conversion::Narrowing(cast(*from, *to)?),
                 _ => Conversion::Cast(cast(*from, *to)?),
             });
-            assigned.push(cast(*to, *from)?);
+            // An assignment also applies the column's length or precision.
+            assigned.push(cast(*to, child.columns[*at].ty)?);
         }
         let collations: Vec<_> = parent_columns
             .iter()
