@@ -10,11 +10,13 @@ use std::sync::Arc;
 use binder::schema::{AccessKind, CatalogView};
 use bytes::Bytes;
 use catalog::objects::{ReferentialAction, Table};
+use catalog::state::CatalogState;
 use common::datum::{Datum, are_identical};
 use common::error::{Report, SqlError};
 use compiler::accesses::Accesses;
 use query::row_expression::RowExpression;
 use rpc::worker_api::{FoundRow, LockMode};
+use schema::counterparts::Counterparts;
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::concurrent_change;
 use schema::privileges::check_expression;
@@ -56,9 +58,9 @@ pub(super) async fn carry_out(
     if rounds.last().is_some_and(|round| round.actions.contains(&done(key))) {
         return Ok(None);
     }
-    let declaring = declaring(session, key)?;
+    let (declaring, name) = declaring(session, key)?;
     let targets = session.target_tree(&session.view(), declaring.table.oid)?;
-    let keys = copies(key, &targets);
+    let keys = copies(&session.state(), key, &targets, &name);
     if let Some(round) = rounds.last_mut() {
         round.actions.extend(keys.iter().chain([key]).map(done));
     }
@@ -161,35 +163,44 @@ async fn change_through_rules(
     Ok(referenced)
 }
 
-/// The key in each table that holds referencing rows.
-fn copies(key: &Arc<CompiledKey>, declaring: &TargetTree) -> Vec<Arc<CompiledKey>> {
+/// The key in each table that holds referencing rows. It has `name` in the declaring table.
+fn copies(
+    state: &CatalogState,
+    key: &Arc<CompiledKey>,
+    declaring: &TargetTree,
+    name: &str,
+) -> Vec<Arc<CompiledKey>> {
     if !declaring.is_declaratively_partitioned() {
         return vec![Arc::clone(key)];
     }
     let all = declaring.members().iter().map(|member| &member.target);
     let leaves = all.filter(|target| !target.table.is_declaratively_partitioned());
-    let keys = leaves.flat_map(|target| &target.foreign_keys).flat_map(|keys| &keys.references);
-    let is_copy = |own: &&Arc<CompiledKey>| {
-        own.definition.name == key.definition.name
-            && own.definition.referenced == key.definition.referenced
-            && !own.definition.is_action_disabled
+    let copy_in = |leaf: &Arc<TargetTable>| {
+        let pairs = Counterparts::new(state, &declaring.root().table, &leaf.table);
+        let own = pairs.name_in_partition(name)?;
+        let keys = &leaf.foreign_keys.as_ref()?.references;
+        keys.iter().find(|it| it.definition.name == own).cloned()
     };
-    keys.filter(is_copy).cloned().collect()
+    leaves.filter_map(copy_in).filter(|own| !own.definition.is_action_disabled).collect()
 }
 
-/// The table for which a key was declared: partitions have copies of their parents' keys.
-fn declaring(session: &SessionState, key: &CompiledKey) -> Result<Arc<TargetTable>, Report> {
+/// The table for which a key was declared, and the key's name there: partitions have counterparts
+/// of their parents' keys, which may have other names.
+fn declaring(
+    session: &SessionState,
+    key: &CompiledKey,
+) -> Result<(Arc<TargetTable>, String), Report> {
+    let view = session.view();
     let mut target = children::child_table(session, key)?;
-    let has_key = |parent: &Arc<TargetTable>| {
-        parent.table.is_declaratively_partitioned()
-            && parent.table.foreign_keys.iter().any(|own| own.name == key.definition.name)
-    };
-    while let Some(&parent) = target.table.parents.first() {
-        let parent = session.view().target_table(parent, &session.expression_settings())?;
-        let Some(parent) = parent.filter(has_key) else { break };
-        target = parent;
+    let mut name = key.definition.name.clone();
+    loop {
+        let above = Counterparts::with_parent(view.state(), &target.table)
+            .and_then(|pairs| Some((pairs.whole().oid, pairs.name_in_whole(&name)?.to_owned())));
+        let Some((whole, model)) = above else { break };
+        let Some(parent) = view.target_table(whole, &session.expression_settings())? else { break };
+        (target, name) = (parent, model);
     }
-    Ok(target)
+    Ok((target, name))
 }
 
 /// Deletes or updates the referencing rows; gives what those that stay as they are reference.
