@@ -322,12 +322,17 @@ pub(crate) fn pg_partitioned_table(reading: &Reading<'_>) -> Vec<Row> {
             PartitionStrategy::Hash => "h",
         };
         let default = default.map_or(NONE, |default| oid(default.oid));
+        // pg_dump learns from the classes that the hash of an enum may differ after a restore.
+        let method = if key.strategy == PartitionStrategy::Hash { "hash" } else { "btree" };
+        let parts = key.parts(table);
+        let classes = parts.iter().map(|part| oid(super::types::class_of(method, None, part.ty)));
         Some(vec![
             oid(table.oid),
             text(strategy),
             count(key.columns.len()),
             default,
             int2s(key.columns.iter().copied()),
+            Datum::Array(classes.collect()),
         ])
     };
     partitioned.filter_map(row).collect()
