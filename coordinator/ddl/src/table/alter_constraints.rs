@@ -7,6 +7,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
+use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
@@ -165,9 +166,27 @@ pub(super) async fn drop(
         partition_indexes::refuse_part(&context, &table, &index)?;
     }
     for (member, own) in with_counterparts(alteration, session, name).await? {
-        drop_key(session, member, &own, cascade).await?;
+        let found = current(session, member)?;
+        if member == table.oid || !is_still_needed(&session.state(), &found, &own) {
+            drop_key(session, member, &own, cascade).await?;
+        }
     }
     Ok(())
+}
+
+/// Whether a partition's key stands for a key or an index that its parent still has. The parent's
+/// own key must have been dropped first.
+fn is_still_needed(state: &CatalogState, partition: &Table, name: &str) -> bool {
+    let Some(key) = partition.uniques.iter().find(|key| key.name == name) else { return false };
+    let mut without = partition.clone();
+    without.uniques.retain(|other| other.oid != key.oid);
+    without.indexes.retain(|index| key.enforced_by != Enforcement::Index(*index));
+    let lacking = |table: &Table| {
+        let Some(pairs) = Counterparts::with_parent(state, table) else { return 0 };
+        let keys = pairs.keys().iter().filter(|(_, own)| own.is_none()).count();
+        keys + pairs.indexes().iter().filter(|(_, own)| own.is_none()).count()
+    };
+    lacking(&without) > lacking(partition)
 }
 
 /// Drops a key or a foreign key of one table. The foreign keys that rest on a key go before it.
