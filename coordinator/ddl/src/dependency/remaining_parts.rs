@@ -30,6 +30,9 @@ pub(crate) async fn follow(
     cascade: bool,
 ) -> Result<(), Report> {
     for change in changes {
+        if cascade && let Change::DropTable(oid) | Change::DropIndex(oid) = change {
+            of_referenced(session, before, *oid).await?;
+        }
         match change {
             Change::DropType(oid) | Change::DropView(oid) | Change::DropTable(oid) => {
                 of_type(session, before, *oid, cascade).await?;
@@ -62,6 +65,30 @@ pub(crate) async fn follow(
         }
     }
     Ok(())
+}
+
+/// Drops the foreign keys that still rest on a dropped table or index. A statement that changes
+/// their table twice, each time from its old definition, has brought them back.
+async fn of_referenced(
+    session: &mut SessionState,
+    before: &DdlContext,
+    gone: Oid,
+) -> Result<(), Report> {
+    let table = before.state.index(gone).map_or(gone, |index| index.table);
+    let context = DdlContext::of(session);
+    let parent = context.state.table(table).or_else(|| before.state.table(table));
+    let Some(parent) = parent else { return Ok(()) };
+    // A key by which the rows are now stored may have taken the oid of its index.
+    if parent.uniques.iter().any(|key| key.oid == gone) {
+        return Ok(());
+    }
+    let keys = referencing_keys(&context, &parent, "", |_, key| {
+        key.referenced == gone || key.unique == gone
+    });
+    if keys.is_empty() {
+        return Ok(());
+    }
+    propose_now(session, &drop_foreign_keys(&context, &keys)?).await
 }
 
 /// Returns a type, or the row type of a relation.
