@@ -204,6 +204,12 @@ impl DdlContext {
     /// The column of a table whose values are of a type, or have values of it in them, that
     /// PostgreSQL finds first: the names of both.
     pub(crate) fn first_column_of(&self, ty: &UserType) -> Option<(String, String)> {
+        self.first_column_below(ty, &[])
+    }
+
+    /// The same, without the views in `passed`. An earlier release has accepted views that contain
+    /// their own rows.
+    fn first_column_below(&self, ty: &UserType, passed: &[Oid]) -> Option<(String, String)> {
         let columns = [ty.array_oid, ty.oid].into_iter().find_map(|named| {
             let mut direct = self.direct_dependents(named, &[]);
             direct.sort_by_key(|object| (object.position().0, object.position().1.0));
@@ -211,11 +217,31 @@ impl DdlContext {
                 Object::Column(table, attnum) => {
                     Some((table.name.clone(), table.column(attnum)?.name.clone()))
                 }
-                Object::Type(of) | Object::Attribute(of, _) => self.first_column_of(&of),
+                Object::Type(of) | Object::Attribute(of, _) => self.first_column_below(&of, passed),
                 Object::Table(_) | Object::Routine(_) | Object::View(..) => None,
             })
         });
-        columns.or_else(|| self.first_column_of(&*multirange_of(self, ty)?))
+        columns
+            .or_else(|| self.first_column_through_views(ty, passed))
+            .or_else(|| self.first_column_below(&*multirange_of(self, ty)?, passed))
+    }
+
+    /// The first column that stores the rows of a view with a column of a type.
+    fn first_column_through_views(
+        &self,
+        ty: &UserType,
+        passed: &[Oid],
+    ) -> Option<(String, String)> {
+        [ty.array_oid, ty.oid].into_iter().find_map(|named| {
+            self.state
+                .views_mentioning(named)
+                .filter(|view| !passed.contains(&view.oid))
+                .filter(|view| view.columns.iter().any(|(_, shown)| shown.oid() == named))
+                .find_map(|view| {
+                    let row = self.state.user_types().of_relation(view.oid)?;
+                    self.first_column_below(row, &[passed, &[view.oid][..]].concat())
+                })
+        })
     }
 
     /// The columns of a domain, and of domains made over it; an error when values of it are in
@@ -231,6 +257,9 @@ impl DdlContext {
             );
             Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
         };
+        if let Some(found) = self.first_column_through_views(ty, &[]) {
+            return Err(refused(found));
+        }
         let mut out = Vec::new();
         for named in [ty.array_oid, ty.oid] {
             for object in self.direct_dependents(named, &[]) {
