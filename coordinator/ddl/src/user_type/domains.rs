@@ -16,6 +16,7 @@ use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use functions::context::SessionSettings;
 use rpc::worker_api::LockMode;
+use schema::names::collation_name;
 use schema::privileges::check_expression;
 use syntax::ast::{Expr, Literal, ObjectName, Select, Source, Test, TypeName};
 use syntax::statement::user_type::{DomainChange, VALUE};
@@ -334,7 +335,14 @@ async fn check_rows(
             return Err(outdated());
         }
         let name = table.column(attnum).map(|column| column.name.as_str()).unwrap_or_default();
-        let values = Select::of([Expr::column([name]).named(VALUE)])
+        // A new value is checked in the collation of the base type, whatever its column has.
+        let of_base = ty.domain().and_then(|domain| domain.base.domain_collation());
+        let is_other = table.column(attnum).is_some_and(|column| column.collation != of_base);
+        let collation = is_other.then(|| match of_base {
+            Some(collation) => collation_name(&context.state, collation),
+            None => ObjectName::new(["pg_catalog", "default"]),
+        });
+        let values = Select::of([Expr::column([name]).collated(collation).named(VALUE)])
             .reading(Source::only(ObjectName::of_oid(table.oid)));
         // The table's owner has not chosen the condition, and may be a superuser.
         let session = &mut *AsOwner::of(session, ty.oid)?;
