@@ -302,6 +302,11 @@ async fn change(
         },
         DomainChange::RenameConstraint { from: old_name, to: new_name } => {
             let at = position(domain, &old_name.name)?;
+            if position(domain, &new_name.name).is_ok() {
+                let taken = &new_name.name;
+                let message = format!("constraint \"{taken}\" for domain {name} already exists");
+                return Err(Report::new(SqlState::DUPLICATE_OBJECT, message));
+            }
             domain.checks[at].name = new_name.name.clone();
         }
         DomainChange::ValidateConstraint(constraint) => {
