@@ -26,7 +26,9 @@ pub(super) fn views_on(context: &DdlContext, table: &Table, attnum: i16) -> Vec<
 /// Whether a column is part of the table's primary key or partition key.
 pub(super) fn places_rows(table: &Table, number: i16) -> bool {
     table.partitioning.columns.contains(&number)
-        || table.primary_key().is_some_and(|key| key.columns.contains(&number))
+        || table
+            .primary_key()
+            .is_some_and(|key| key.columns.contains(&number) || key.include.contains(&number))
         || table.partition_key.as_ref().is_some_and(|key| {
             key.columns.contains(&number)
                 || key.expressions.iter().any(|it| reads(&it.definition, table, number))
