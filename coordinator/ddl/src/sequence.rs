@@ -234,7 +234,7 @@ fn new_sequence(
         restart: SequenceRestart { generation: 1, position },
     };
     let mut sequence = defined(initial, options, true)?;
-    sequence.restart.position.last = sequence.start;
+    sequence.restart.position.last = options.restart.flatten().unwrap_or(sequence.start);
     Ok(sequence)
 }
 
@@ -252,7 +252,7 @@ fn invalid(message: String) -> Report {
 
 /// The sequence with the options applied: PostgreSQL's defaults, checks and their order.
 fn defined(mut s: Sequence, options: &SequenceOptions, is_new: bool) -> Result<Sequence, Report> {
-    let (mut reset_max, mut reset_min) = (is_new, is_new);
+    let (mut reset_max, mut reset_min) = (false, false);
     if let Some(ty) = &options.ty {
         let ty = sql_type(ty, &functions::context::SessionSettings::default())
             .map_err(|e| e.report())?;
@@ -260,8 +260,9 @@ fn defined(mut s: Sequence, options: &SequenceOptions, is_new: bool) -> Result<S
             return Err(invalid("sequence type must be smallint, integer, or bigint".into()));
         }
         let (low, high) = bounds_of_type(s.ty);
-        reset_max |= s.max == high;
-        reset_min |= s.min == low;
+        // A limit of the old type becomes that of the new one, in either direction.
+        reset_max = !is_new && s.max == high;
+        reset_min = !is_new && s.min == low;
         s.ty = ty;
     }
     if let Some(increment) = options.increment {
@@ -275,8 +276,8 @@ fn defined(mut s: Sequence, options: &SequenceOptions, is_new: bool) -> Result<S
     let ascends = s.increment > 0;
     match options.max {
         Some(Some(max)) => s.max = max,
-        None if !reset_max => {}
-        _ => s.max = if ascends { high } else { -1 },
+        None if !reset_max && !is_new => {}
+        _ => s.max = if ascends || reset_max { high } else { -1 },
     }
     let name = s.ty.display_name();
     if s.max < low || s.max > high {
@@ -287,8 +288,8 @@ fn defined(mut s: Sequence, options: &SequenceOptions, is_new: bool) -> Result<S
     }
     match options.min {
         Some(Some(min)) => s.min = min,
-        None if !reset_min => {}
-        _ => s.min = if ascends { 1 } else { low },
+        None if !reset_min && !is_new => {}
+        _ => s.min = if ascends && !reset_min { 1 } else { low },
     }
     if s.min < low || s.min > high {
         return Err(invalid(format!(
@@ -387,7 +388,7 @@ fn new_sequence_of_type(
 ) -> Result<Sequence, Report> {
     let initial = new_sequence(oid, schema, name, &SequenceOptions::default())?;
     let mut sequence = defined(Sequence { ty, ..initial }, options, true)?;
-    sequence.restart.position.last = sequence.start;
+    sequence.restart.position.last = options.restart.flatten().unwrap_or(sequence.start);
     Ok(sequence)
 }
 
