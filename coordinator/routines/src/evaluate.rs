@@ -184,12 +184,17 @@ impl Interpreter<'_> {
         let called = called.ok_or_else(|| Report::internal("a procedure has gone"))?;
 
         let mut targets = Vec::new();
-        for (parameter, argument) in called.arguments.iter().zip(&function.arguments) {
+        for (at, parameter) in called.arguments.iter().enumerate() {
             if !matches!(parameter.mode, ArgumentMode::Out | ArgumentMode::InOut) {
                 continue;
             }
-            let names = match (&argument.name, &argument.value.kind) {
-                (None, Kind::Column(name)) => name.parts(),
+            let is_named = |argument: &&ast::Argument| {
+                argument.name.as_ref().is_some_and(|it| parameter.name.as_ref() == Some(&it.name))
+            };
+            let positional = function.arguments.get(at).filter(|it| it.name.is_none());
+            let argument = positional.or_else(|| function.arguments.iter().find(is_named));
+            let names = match argument.map(|it| &it.value.kind) {
+                Some(Kind::Column(name)) => name.parts(),
                 _ => Vec::new(),
             };
             let refused = || {
@@ -201,6 +206,11 @@ impl Interpreter<'_> {
                 Report::new(SqlState::SYNTAX_ERROR, message)
             };
             let (variable, used) = fragment.scope.find(&names).ok_or_else(refused)?;
+            let declared = &self.instance.program.variables[variable.0];
+            if declared.is_constant {
+                let message = format!("variable \"{}\" is declared CONSTANT", declared.name);
+                return Err(Report::new(SqlState::ERROR_IN_ASSIGNMENT, message));
+            }
             targets.push(Target {
                 variable,
                 name: names.join("."),
