@@ -23,8 +23,9 @@ pub mod schema_events;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use catalog::objects::View;
+use binder::definitions::columns_of;
 use catalog::objects::triggers::Trigger;
+use catalog::objects::{Generated, Table, View};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{IdMap, Oid};
@@ -309,15 +310,7 @@ pub(crate) async fn before_statement(
         return Ok(Vec::new());
     }
     let found = written(statement, session.view().as_ref(), &session.expression_settings())?;
-    session.statement.assigned.clear();
-    for (written, assigned) in &found {
-        if let (Event::Update, Owner::Table(target)) = (written.event, &written.owner) {
-            let columns: Vec<i16> =
-                target.table.visible_columns().map(|column| column.attnum).collect();
-            let attnums = assigned.iter().filter_map(|at| columns.get(*at).copied());
-            session.statement.assigned.entry(target.table.oid).or_default().extend(attnums);
-        }
-    }
+    session.statement.assigned = assigned_in(&found);
     let mut named: Vec<Written> = Vec::new();
     for (written, _) in found {
         if written.is_named && !named.iter().any(|known| known.is_like(&written)) {
@@ -326,6 +319,28 @@ pub(crate) async fn before_statement(
     }
     fire_for_statement(session, &named, true).await?;
     Ok(named)
+}
+
+/// The columns that one part of a statement assigns.
+pub(crate) fn assigned_by_part(
+    session: &SessionState,
+    part: &BoundStatement,
+) -> Result<Assigned, Report> {
+    let found = written(part, session.view().as_ref(), &session.expression_settings())?;
+    Ok(assigned_in(&found))
+}
+
+fn assigned_in(found: &[(Written, Vec<usize>)]) -> Assigned {
+    let mut all = Assigned::new();
+    for (written, assigned) in found.iter().filter(|(it, _)| it.event == Event::Update) {
+        let columns: Vec<i16> = match &written.owner {
+            Owner::Table(target) => target.table.visible_columns().map(|it| it.attnum).collect(),
+            Owner::View(view, _) => (1..=i16::MAX).take(view.columns.len()).collect(),
+        };
+        let attnums = assigned.iter().filter_map(|at| columns.get(*at).copied());
+        all.entry(written.owner.relation().oid).or_default().extend(attnums);
+    }
+    all
 }
 
 /// One event of one table, for statements that are not bound: COPY and TRUNCATE.
@@ -393,13 +408,31 @@ fn is_assigned(
         return true;
     }
     match (session.statement.assigned.get(&table), rows) {
-        (Some(assigned), _) => trigger.columns.iter().any(|column| assigned.contains(column)),
+        (Some(assigned), _) => {
+            let view = session.view();
+            let table = view.state().table_ref(table);
+            trigger.columns.iter().any(|column| {
+                assigned.contains(column)
+                    || table.is_some_and(|table| is_recomputed(table, *column, assigned))
+            })
+        }
         (None, Some((old, new))) => trigger.columns.iter().any(|column| {
             let at = target_table::position(*column);
             old.get(at) != new.get(at)
         }),
         (None, None) => true,
     }
+}
+
+/// Whether a column is generated from an assigned one. A trigger BEFORE the row may assign any.
+fn is_recomputed(table: &Table, attnum: i16, assigned: &[i16]) -> bool {
+    let column = table.visible_columns().find(|it| it.attnum == attnum);
+    let generated = column.filter(|it| it.generated == Some(Generated::Stored));
+    let Some(expression) = generated.and_then(|it| it.default.as_ref()) else { return false };
+    let read = columns_of(expression);
+    let mut sources = table.visible_columns().filter(|it| read.contains(&it.name));
+    table.triggers.iter().any(|it| it.is_row && it.is_before && it.events.update)
+        || sources.any(|it| assigned.contains(&it.attnum))
 }
 
 /// Whether triggers must know of any of these rows. Each partition has its own triggers.

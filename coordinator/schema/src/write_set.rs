@@ -374,7 +374,7 @@ pub struct RowEvent {
     /// Of a row that an UPDATE has moved to another partition: what it has become, as a stored row
     /// of this table.
     pub moved_to: Option<Vec<Datum>>,
-    /// The AFTER triggers with a condition that are due for it. The point path, which writes one
-    /// row, leaves their conditions to the end of the statement, and has `None`.
+    /// The AFTER triggers with WHEN or UPDATE OF that are due for it. The point path, which writes
+    /// one row, leaves their conditions to the end of the statement, and has `None`.
     pub due_triggers: Option<Vec<Oid>>,
 }

@@ -24,6 +24,12 @@ fn of_table(target: &TargetTable) -> impl Iterator<Item = &Trigger> {
     target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_after())
 }
 
+/// Whether it has WHEN or UPDATE OF. The columns that are assigned differ between the parts of a
+/// statement and its foreign key actions.
+fn is_conditional(trigger: &Trigger) -> bool {
+    trigger.condition.is_some() || !trigger.columns.is_empty()
+}
+
 /// Notes which triggers are due for the stored row that has just been added to `unsent`.
 pub(crate) async fn test_conditions(
     session: &mut SessionState,
@@ -33,7 +39,7 @@ pub(crate) async fn test_conditions(
     unsent: &Unsent,
 ) -> Result<(), Report> {
     let mut due: Option<Vec<Oid>> = None;
-    for trigger in of_table(target).filter(|trigger| trigger.condition.is_some()) {
+    for trigger in of_table(target).filter(|trigger| is_conditional(trigger)) {
         if session.settings.activates(trigger) && !session.statement.ignores_row_events {
             let holds = Box::pin(is_due(session, target, trigger, (old, new))).await?;
             due.get_or_insert_default().extend(holds.then_some(trigger.oid));
@@ -64,7 +70,7 @@ pub(super) async fn fire_all(
             let holds = match &event.due_triggers {
                 _ if !session.settings.activates(trigger) => false,
                 _ if trigger.is_of_key() => true,
-                Some(tested) if trigger.condition.is_some() => tested.contains(&trigger.oid),
+                Some(tested) if is_conditional(trigger) => tested.contains(&trigger.oid),
                 _ => is_due(session, &target, trigger, versions(&event)).await?,
             };
             due.extend(holds.then_some(trigger));

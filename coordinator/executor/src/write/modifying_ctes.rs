@@ -27,6 +27,7 @@ use crate::result::buffer::RowBuffer;
 use crate::result::stream::batch_rows;
 use crate::result::{RowsTag, StatementResult};
 use crate::session::SessionState;
+use crate::triggers;
 use crate::write::insert::{RowIds, add_row, finished};
 use crate::write::on_conflict::{Touched, Upsert};
 use crate::write::returning::{Outcome, Returned, Returning};
@@ -106,7 +107,26 @@ impl Written {
     }
 }
 
+/// Runs a part. UPDATE OF goes by the columns that this part assigns.
 async fn run_part(
+    session: &mut SessionState,
+    given: &PlanInputs<'_>,
+    statement: &BoundStatement,
+    written: &mut Written,
+) -> Result<Outcome, Report> {
+    let mut of_all = None;
+    if given.prepared.has_triggers {
+        let own = triggers::assigned_by_part(session, statement)?;
+        of_all = Some(std::mem::replace(&mut session.statement.assigned, own));
+    }
+    let outcome = carry_out(session, given, statement, written).await;
+    if let Some(of_all) = of_all {
+        session.statement.assigned = of_all;
+    }
+    outcome
+}
+
+async fn carry_out(
     session: &mut SessionState,
     given: &PlanInputs<'_>,
     statement: &BoundStatement,
