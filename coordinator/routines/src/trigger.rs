@@ -232,16 +232,16 @@ fn ready(
     Ok(ready)
 }
 
-/// TG_ARGV, whose subscripts begin at 0.
+/// TG_ARGV, whose subscripts begin at 0. It is NULL if there are no arguments.
 fn arguments(given: &[String], session: &SessionState) -> Result<Slot, Report> {
     let ty = SqlType::array_of(Scalar::Text.into());
+    let Some(last) = given.len().checked_sub(1) else { return Ok(Slot::Value(ty, Datum::Null)) };
     let quoted: Vec<String> = given
         .iter()
         .map(|text| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"")))
         .collect();
-    let bounds = given.len().checked_sub(1).map(|last| format!("[0:{last}]=")).unwrap_or_default();
     let value = types::value::text_input::parse(
-        &format!("{bounds}{{{}}}", quoted.join(",")),
+        &format!("[0:{last}]={{{}}}", quoted.join(",")),
         ty,
         session.settings.format(),
     );
