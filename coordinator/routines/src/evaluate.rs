@@ -354,7 +354,9 @@ pub(super) fn outcome_of(result: StatementResult) -> Result<Outcome, Report> {
             Outcome { rows: Some(RowReader::new(rows, &columns)?), columns, count, is_change }
         }
         StatementResult::Command(tag) => {
-            let is_change = tag.ends_with(|c: char| c.is_ascii_digit());
+            // CREATE TABLE AS has a count too, but does not set FOUND.
+            let is_change =
+                tag.ends_with(|c: char| c.is_ascii_digit()) && !tag.starts_with("SELECT");
             Outcome { columns: Arc::from([]), rows: None, count: count_of(&tag), is_change }
         }
         StatementResult::Empty => {
