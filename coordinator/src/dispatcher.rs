@@ -14,13 +14,12 @@ use common::clock::Clock;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::FIRST_USER_OID;
-use common::sqlstate::SqlState;
 use common::types::SqlType;
 use compiler::bound::{BoundStatement, OutputColumn};
 use executor::execute::Origin;
 use executor::footprint::Footprint;
 use executor::hosts::{Running, SaltChange, StatementRunner};
-use executor::prepared::Prepared;
+use executor::prepared::{Prepared, changed_result_type};
 use executor::result::StatementResult;
 use executor::session::definer::{AsOwner, is_superuser_job};
 use executor::session::{SessionState, temporary_tables};
@@ -285,11 +284,7 @@ fn refreshed<'a>(
     let without_origin = |column: &OutputColumn| OutputColumn { origin: None, ..column.clone() };
     if !fresh.columns().iter().map(without_origin).eq(prepared.columns().iter().map(without_origin))
     {
-        return Err(Report::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            "cached plan must not change result type",
-        )
-        .with(|fields| fields.routine = Some(common::error::Routine::RevalidateCachedQuery)));
+        return Err(changed_result_type());
     }
     session.prepared.renew(prepared, &fresh);
     Ok(Cow::Owned(fresh))

@@ -167,7 +167,11 @@ impl Routed for Running {
         }
         // One worker may have carried out its part where another refused.
         self.start.restore(session, Locks::Release).await?;
-        self.prepared = prepare_again(session, &self.prepared)?;
+        let again = prepare_again(session, &self.prepared)?;
+        if self.origin == Origin::Client && session.is_described {
+            self.prepared.require_columns(again.columns())?;
+        }
+        self.prepared = again;
         require_own_writes(session, &self.prepared, self.origin)?;
         // The newer schema may have given its table a trigger or a foreign key.
         self.owns_block |= self.prepared.has_consequences && session.open_block(true);

@@ -372,6 +372,18 @@ impl Prepared {
                 && self.temporary_schema == session.temporary_schema)
     }
 
+    /// Refuses rows that a reader who expects this statement's columns would misread.
+    pub(crate) fn require_columns(&self, columns: &[OutputColumn]) -> Result<(), Report> {
+        let is_same = |(old, new): (&OutputColumn, &OutputColumn)| {
+            old.name == new.name && old.ty.reported_oid() == new.ty.reported_oid()
+        };
+        let expected = self.columns();
+        if expected.len() == columns.len() && expected.iter().zip(columns).all(is_same) {
+            return Ok(());
+        }
+        Err(changed_result_type())
+    }
+
     /// Whether its result is rows, be they without columns.
     pub fn returns_rows(&self) -> bool {
         let is_query = match &self.bound.statement {
@@ -380,6 +392,13 @@ impl Prepared {
         };
         is_query || !self.columns.is_empty()
     }
+}
+
+/// The error for a statement whose columns have changed since it was prepared. Drivers prepare it
+/// again.
+pub fn changed_result_type() -> Report {
+    Report::new(SqlState::FEATURE_NOT_SUPPORTED, "cached plan must not change result type")
+        .with(|fields| fields.routine = Some(common::error::Routine::RevalidateCachedQuery))
 }
 
 /// The columns that RowDescription reports for a statement.

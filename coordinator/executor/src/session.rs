@@ -83,6 +83,8 @@ pub struct SessionState {
     /// Who runs the statement wants its rows as batches: a client that takes them in parts may go
     /// on to take them by FETCH.
     pub wants_batches: bool,
+    /// Whether the client may know the columns of its statement before that runs.
+    pub is_described: bool,
     /// Whether the transaction has a [sample](telemetry::sample).
     pub(crate) is_sampled: bool,
     /// Where a statement that is being analyzed leaves the plan that it ran.
@@ -141,6 +143,7 @@ impl SessionState {
             asked_micros: None,
             notices: Vec::new(),
             wants_batches: false,
+            is_described: false,
             is_sampled: false,
             observed_plan: None,
             shared_notices: Arc::default(),

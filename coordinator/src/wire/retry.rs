@@ -183,6 +183,7 @@ impl Client {
         if !is_last || (converts && changes_and_returns(&portal.prepared)) {
             self.session.open_block(true);
         }
+        self.session.is_described = matches!(request, Request::Extended { .. });
         let last_commit = self.session.last_commit;
         self.start_portal(portal, max_rows).await?;
         let has_committed = self.session.last_commit != last_commit

@@ -4,6 +4,7 @@
 
 mod portals;
 mod procedures;
+mod result_types;
 
 use std::os::unix::fs::PermissionsExt;
 

@@ -99,6 +99,8 @@ async fn rows_of(
     let StatementResult::Rows { columns, rows, .. } = result else {
         return Err(Report::internal("the query of a COPY gave no rows"));
     };
+    // A statement that has waited for a schema change was bound again.
+    prepared.require_columns(&columns)?;
     let mut reader = match rows.streamed() {
         Rows::Batches(rows) => return Ok(rows),
         few => RowReader::new(few, &columns)?,
