@@ -78,7 +78,7 @@ pub(crate) fn refuse_in_use(
     table: &Table,
     command: &str,
 ) -> Result<(), Report> {
-    if session.cursors.is_in_use(table.oid) {
+    if session.cursors.is_in_use(table.oid) || session.is_writing(table.oid) {
         return Err(in_use(table, command, "it is being used by active queries in this session"));
     }
     Ok(())

@@ -9,7 +9,7 @@ use common::sqlstate::SqlState;
 
 use crate::routine_calls::function_call::FunctionSnapshot;
 use crate::session::window_states::WindowStates;
-use crate::write::unsent::Lent;
+use crate::write::unsent::{Lent, OpenBatches};
 
 /// How deep functions may call each other.
 const DEPTH_MAX: usize = 500;
@@ -26,6 +26,8 @@ pub struct CallStack {
     pub trigger_depth: i32,
     /// The unsent writes of the statement that runs the functions.
     pub(crate) lent: Lent,
+    /// The same of all statements that are running.
+    pub(crate) batches: OpenBatches,
     /// What the running function reads, unless it is volatile.
     pub(crate) snapshot: Weak<FunctionSnapshot>,
     /// How many statements of functions could have seen, or changed, their caller's rows.

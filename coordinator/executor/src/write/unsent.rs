@@ -85,6 +85,9 @@ impl Unsent {
             failure: None,
         }));
         session.calls.lent = Lent(Arc::downgrade(&batch));
+        let open = &mut session.calls.batches.0;
+        open.retain(|it| it.strong_count() > 0);
+        open.push(Arc::downgrade(&batch));
         Self { batch, watch, own: None }
     }
 
@@ -354,7 +357,24 @@ impl Lent {
     }
 }
 
+/// The batches of all statements that are running, at any depth of calls.
+#[derive(Default)]
+pub(crate) struct OpenBatches(Vec<Weak<Mutex<Batch>>>);
+
 impl SessionState {
+    /// Whether a running statement, COPY or foreign key action writes a table, or a partitioned
+    /// table above it. Its further rows follow the definition that it began with.
+    pub fn is_writing(&self, table: Oid) -> bool {
+        let writes = |part: &PartWrites| match part.targets.is_declaratively_partitioned() {
+            true => part.targets.members().iter().any(|it| it.target.table.oid == table),
+            false => part.targets.root().table.oid == table,
+        };
+        self.calls.batches.0.iter().filter_map(Weak::upgrade).any(|batch| {
+            let batch = batch.lock();
+            writes(&batch.current) || batch.earlier.iter().any(writes)
+        })
+    }
+
     /// Whether the statement that has called the running function has failed, because its writes
     /// were refused. No exception handler may catch that.
     pub fn has_caller_failed(&self) -> bool {
