@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Counts what a session has done that no rollback undoes, and that must not be done twice:
-/// commits, changes of the catalog that are made at once, and advisory locks of the session itself.
-/// Copies share the count.
+/// commits, changes of the catalog that are made at once, advisory locks of the session itself, and
+/// moves of held cursors. Copies share the count.
 #[derive(Clone, Debug, Default)]
 pub struct Effects(Arc<AtomicU64>);
 

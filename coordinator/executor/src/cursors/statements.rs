@@ -246,6 +246,10 @@ async fn fetch(
     is_move: bool,
 ) -> Result<StatementResult, Report> {
     let cursor = session.cursors.get(name).ok_or_else(|| missing(name))?;
+    // Such a cursor outlives a rollback, and keeps its new position.
+    if cursor.is_holdable {
+        session.connected.effects.note();
+    }
     let columns = Arc::clone(&cursor.columns);
     compute(session, &cursor, movement).await?;
     let mut walk = start(&cursor, movement, is_move).await.inspect_err(|_| cursor.fail())?;
