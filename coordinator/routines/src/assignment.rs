@@ -73,10 +73,11 @@ impl Interpreter<'_> {
             return Err(Report::internal("a row of no type"));
         };
         let settings = self.session.expression_settings();
+        let session = &*self.session;
         let given = row.unwrap_or_default().into_iter().zip(columns);
         let mut given = given.filter(|(_, column)| !is_dropped(column, shape.definition()));
         let value = |(_, attribute): (usize, &common::composites::Attribute)| match given.next() {
-            Some((value, column)) => convert(value, column.ty, attribute.ty, &settings),
+            Some((value, column)) => convert(value, column.ty, attribute.ty, &settings, session),
             None => Ok(Datum::Null),
         };
         let values = shape.definition().visible().map(value).collect::<Result<Vec<_>, Report>>()?;
@@ -183,7 +184,7 @@ impl Interpreter<'_> {
         if from == to {
             return Ok(value);
         }
-        convert(value, from, to, &self.session.expression_settings())
+        convert(value, from, to, &self.session.expression_settings(), self.session)
     }
 
     /// Puts a value of its type into a variable that is no row.
@@ -250,7 +251,8 @@ impl Interpreter<'_> {
         match declared {
             Some(shape) => {
                 let to = Scalar::Row(shape).into();
-                Slot::row(to, &convert(value, ty, to, &self.session.expression_settings())?)
+                let settings = self.session.expression_settings();
+                Slot::row(to, &convert(value, ty, to, &settings, self.session)?)
             }
             None => Slot::row(ty, &value),
         }
@@ -274,7 +276,7 @@ impl Interpreter<'_> {
     ) -> Result<Datum, Report> {
         let settings = self.session.expression_settings();
         match path {
-            [] => convert(new.0, new.1, of, &settings),
+            [] => convert(new.0, new.1, of, &settings, self.session),
             [Part::Field(field), rest @ ..] => {
                 self.changed_field((old, of), field, rest, new).await
             }
@@ -290,7 +292,7 @@ impl Interpreter<'_> {
                     let (key, ty) = self.evaluate(key, None).await?;
                     keys.push(Subscript::Index(resolve::literal(&key, ty)));
                 }
-                let value = convert(new.0, new.1, of, &settings)?;
+                let value = convert(new.0, new.1, of, &settings, self.session)?;
                 with_element((old, of), keys, (value, of), &settings)
             }
             [Part::Slice(low, high)] => {
@@ -298,7 +300,7 @@ impl Interpreter<'_> {
                     self.slice_bound(low.as_ref()).await?,
                     self.slice_bound(high.as_ref()).await?,
                 );
-                let value = convert(new.0, new.1, of, &settings)?;
+                let value = convert(new.0, new.1, of, &settings, self.session)?;
                 with_element((old, of), vec![slice], (value, of), &settings)
             }
             [Part::Slice(..), ..] => Err(Report::unsupported("an assignment to a part of a slice")),

@@ -511,10 +511,10 @@ impl Interpreter<'_> {
         }
         if !routine.returns_set {
             let Some(row) = rows.next().await? else { return Ok(Datum::Null) };
-            return row_value(&columns, row, self.result, &settings);
+            return row_value(&columns, row, self.result, &settings, self.session);
         }
         while let Some(row) = rows.next().await? {
-            let row = row_value(&columns, row, self.result, &settings)?;
+            let row = row_value(&columns, row, self.result, &settings, self.session)?;
             self.add_row(row)?;
         }
         Ok(set(std::mem::take(&mut self.rows)))

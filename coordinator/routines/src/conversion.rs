@@ -7,10 +7,12 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::Expr;
+use executor::session::SessionState;
 use functions::context::{CastContext, ExprContext, ParameterTypes, SessionSettings};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
 use query::row_expression::RowExpression;
+use types::system::object_names;
 use types::value::text_output::to_text;
 
 /// The expression as a value of another type, unless that [`needs_output`].
@@ -56,12 +58,32 @@ pub(super) fn needs_output(from: SqlType, to: SqlType, settings: &SessionSetting
         && !is_assignable(from, to, settings)
 }
 
-/// A value as one of another type.
+/// A value as one of another type. The texts of `regclass` and its relatives need the catalog.
 pub(crate) fn convert(
     value: Datum,
     from: SqlType,
     to: SqlType,
     settings: &SessionSettings,
+    session: &SessionState,
+) -> Result<Datum, Report> {
+    convert_in(value, from, to, settings, Some(session))
+}
+
+/// A value of a type, fitted to the type's modifier.
+pub(super) fn with_modifier(
+    value: Datum,
+    ty: SqlType,
+    settings: &SessionSettings,
+) -> Result<Datum, Report> {
+    convert_in(value, ty.without_typmod(), ty, settings, None)
+}
+
+fn convert_in(
+    value: Datum,
+    from: SqlType,
+    to: SqlType,
+    settings: &SessionSettings,
+    session: Option<&SessionState>,
 ) -> Result<Datum, Report> {
     if from == to && !from.scalar.is_row() || value.is_null() {
         return Ok(value);
@@ -71,12 +93,21 @@ pub(crate) fn convert(
     }
     if needs_output(from, to, settings) {
         let output = Datum::Text(to_text(&value, from, &settings.format));
-        return convert(output, Scalar::Text.into(), to, settings);
+        return convert_in(output, Scalar::Text.into(), to, settings, session);
     }
     let column = Expr::Column(Column::new(Some(TableReference::bare("t")), "0"));
     let cast = converted(TypedExpr::new(column, from), to, settings)?;
-    RowExpression::compile(&cast.expr, &[("t", &[from])], &[], to, settings)?
-        .evaluate(&[&[value]], &[])
+    let types = [from];
+    let rows = [("t", types.as_slice())];
+    let has_names = object_names::are_in(from) || object_names::are_in(to);
+    let compiled = match session.filter(|_| has_names) {
+        Some(session) => {
+            let lookup = session.catalog_lookup(&session.view());
+            RowExpression::compile_here(&cast.expr, &rows, &[], to, settings, lookup)?
+        }
+        None => RowExpression::compile(&cast.expr, &rows, &[], to, settings)?,
+    };
+    compiled.evaluate(&[&[value]], &[])
 }
 
 /// An array, or a document, with one element or a slice changed.

@@ -8,7 +8,7 @@ use functions::context::SessionSettings;
 use functions::domains::Guard;
 use schema::target_table::{check_domain, guard};
 
-use crate::conversion::convert;
+use crate::conversion::with_modifier;
 
 /// A value that is of a domain.
 pub(super) struct DomainValue {
@@ -41,7 +41,7 @@ impl DomainValue {
 
     /// The value as the domain has it; 23514 and 23502 when it has none such.
     fn taken(&self, value: Datum, settings: &SessionSettings) -> Result<Datum, Report> {
-        let value = convert(value, self.base.without_typmod(), self.base, settings)?;
+        let value = with_modifier(value, self.base, settings)?;
         self.guard.iter().try_for_each(|guard| check_domain(guard, &value))?;
         Ok(value)
     }

@@ -4,6 +4,7 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use executor::session::SessionState;
 use functions::context::SessionSettings;
 use plpgsql::tree::{Fragment, Query};
 use types::value::{record_names, record_text};
@@ -22,16 +23,17 @@ pub(super) fn row_value(
     row: Vec<Datum>,
     to: SqlType,
     settings: &SessionSettings,
+    session: &SessionState,
 ) -> Result<Datum, Report> {
     let is_row = to.scalar.is_row() && !to.is_array;
     match (columns, is_row) {
         ([(_, ty)], false) => {
-            convert(row.into_iter().next().unwrap_or(Datum::Null), *ty, to, settings)
+            convert(row.into_iter().next().unwrap_or(Datum::Null), *ty, to, settings, session)
         }
         ([(_, ty)], true) if ty.scalar.is_row() => {
-            converted_row(row.first().unwrap_or(&Datum::Null), *ty, to, settings)
+            converted_row(row.first().unwrap_or(&Datum::Null), *ty, to, settings, session)
         }
-        (_, true) => shaped(columns, row, to, settings),
+        (_, true) => shaped(columns, row, to, settings, session),
         (_, false) => {
             let message =
                 format!("return type mismatch in function declared to return {}", to.plain_name());
@@ -47,6 +49,7 @@ fn shaped(
     row: Vec<Datum>,
     to: SqlType,
     settings: &SessionSettings,
+    session: &SessionState,
 ) -> Result<Datum, Report> {
     let Scalar::Row(wanted) = to.scalar else {
         let named = columns.iter().zip(row).map(|((name, ty), value)| (name.clone(), *ty, value));
@@ -68,7 +71,7 @@ fn shaped(
     for ((value, (_, from)), (_, attribute)) in
         row.into_iter().zip(columns).zip(wanted.definition().visible())
     {
-        values.push(convert(value, *from, attribute.ty, settings)?);
+        values.push(convert(value, *from, attribute.ty, settings, session)?);
     }
     record_text::of_values(wanted.definition(), values).map_err(|error| error.report())
 }
@@ -79,6 +82,7 @@ fn converted_row(
     from: SqlType,
     to: SqlType,
     settings: &SessionSettings,
+    session: &SessionState,
 ) -> Result<Datum, Report> {
     let Datum::Bytea(bytes) = value else { return Ok(Datum::Null) };
     if to.scalar == Scalar::Record {
@@ -90,7 +94,7 @@ fn converted_row(
     let columns = record_text::visible_columns(bytes, from).map_err(|error| error.report())?;
     let types: Vec<(String, SqlType)> =
         columns.iter().map(|(ty, _)| (String::new(), *ty)).collect();
-    shaped(&types, columns.into_iter().map(|(_, value)| value).collect(), to, settings)
+    shaped(&types, columns.into_iter().map(|(_, value)| value).collect(), to, settings, session)
 }
 
 impl Interpreter<'_> {
@@ -109,7 +113,7 @@ impl Interpreter<'_> {
                 "cannot return non-composite value from function returning composite type";
             return Err(Report::new(SqlState::DATATYPE_MISMATCH, message));
         }
-        converted_row(&value, ty, to, &self.session.expression_settings())
+        converted_row(&value, ty, to, &self.session.expression_settings(), self.session)
     }
 
     /// What the output arguments hold.
@@ -134,7 +138,7 @@ impl Interpreter<'_> {
             ));
             values.push(slot.whole()?);
         }
-        row_value(&columns, values, self.result, &settings)
+        row_value(&columns, values, self.result, &settings, self.session)
     }
 
     pub(super) fn add_row(&mut self, row: Datum) -> Result<(), Report> {
@@ -161,7 +165,7 @@ impl Interpreter<'_> {
         let settings = self.session.expression_settings();
         let before = self.rows.len();
         while let Some(row) = rows.next().await? {
-            let row = row_value(&columns, row, self.result, &settings)?;
+            let row = row_value(&columns, row, self.result, &settings, self.session)?;
             self.add_row(row)?;
         }
         self.row_count = (self.rows.len() - before) as u64;
