@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use binder::expr::type_name::sql_type;
 use catalog::dependencies::Dependencies;
 use catalog::state::CatalogState;
-use common::composites::relation_of_row_type;
+use common::composites::{relation_of_row_type, version_of};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -61,6 +61,8 @@ struct CacheKey {
     literal_format: Option<String>,
     temporary_schema: Option<Arc<str>>,
     declared: Vec<Option<SqlType>>,
+    /// The positions and versions of the domains among those, which equal their base types.
+    domains: Vec<(usize, (u64, u64))>,
     /// A built-in statement can have the text of another statement, and yet bind differently.
     is_own: bool,
     ignores_rules: bool,
@@ -73,6 +75,10 @@ impl CacheKey {
         text: Arc<str>,
         declared: Vec<Option<SqlType>>,
     ) -> Self {
+        let domain = |(at, ty): (usize, &Option<SqlType>)| {
+            ty.filter(|ty| ty.alias.is_some()).map(|ty| (at, version_of(ty)))
+        };
+        let domains = declared.iter().enumerate().filter_map(domain).collect();
         Self {
             text,
             database: view.state().own_database(),
@@ -80,6 +86,7 @@ impl CacheKey {
             literal_format: None,
             temporary_schema: session.temporary_schema.clone(),
             declared,
+            domains,
             is_own: false,
             ignores_rules: false,
         }
