@@ -216,8 +216,9 @@ fn given(ready: &Ready, arguments: Vec<Datum>) -> Result<Vec<Slot>, Report> {
         .iter()
         .map(|declared| declared.shape);
     let mut slots: Vec<Slot> = shapes.map(Slot::empty).collect();
-    for (((at, _), value), ty) in inputs(&ready.routine).zip(arguments).zip(&ready.invocation.types)
-    {
+    let all = inputs(&ready.routine).zip(arguments).zip(&ready.invocation.types);
+    // CALL has a value for an OUT argument too, which the procedure must not see.
+    for (((at, _), value), ty) in all.filter(|(((_, it), _), _)| it.mode.is_input()) {
         slots[at] = match Shape::of(*ty) {
             Shape::Row(_) => Slot::row(*ty, &value)?,
             Shape::Value(ty) => Slot::Value(ty, value),
