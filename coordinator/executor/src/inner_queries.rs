@@ -75,7 +75,7 @@ pub fn literal(value: &Datum, ty: SqlType) -> Expr {
 /// Whether a value is not NULL as keys see it. Unlike IS NOT NULL, it holds for a composite value
 /// with NULL fields.
 pub fn is_present(value: Expr) -> Expr {
-    Expr::call("num_nulls", [value]).binary("=", Expr::number(0))
+    Expr::call("num_nulls", [value]).by_built_in("=", Expr::number(0))
 }
 
 /// The value of a column of an index.

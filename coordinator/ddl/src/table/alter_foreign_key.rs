@@ -245,7 +245,8 @@ async fn find_key(
     let test = if has_parent { Expr::is_not } else { Expr::is };
     let is_wanted = Expr::all(referenced.clone().take(1).map(|(it, _)| test(it, Test::Null)));
     let pairs = own.iter().zip(referenced).map(|(own, (other, collation))| {
-        own.clone().binary("=", other.collated(collation.map(|it| collation_name(&state, it))))
+        let other = other.collated(collation.map(|it| collation_name(&state, it)));
+        own.clone().by_built_in("=", other)
     });
     let condition = JoinCondition::On(Expr::all(pairs));
     let joins = vec![Join { kind: JoinKind::Left, right: source_of(among).named("pk"), condition }];

@@ -12,7 +12,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use executor::inner_queries::has_row;
+use executor::inner_queries::{has_row, is_present};
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use executor::triggers::schema_events::Rewritten;
@@ -237,7 +237,7 @@ async fn validate_columns(
         let name = &column.name;
         // IS NULL also holds for a composite value whose fields are all NULL.
         let is_null = match column.ty.scalar.is_row() {
-            true => Expr::call("num_nulls", [Expr::column([name])]).binary("=", Expr::number(1)),
+            true => !is_present(Expr::column([name])),
             false => Expr::column([name]).is(Test::Null),
         };
         if has_row_where(session, table, is_null).await? {

@@ -268,7 +268,7 @@ fn within(
     };
     match values.len() {
         0 => true.into(),
-        1 => names.remove(0).binary(operator, values.remove(0)),
-        _ => Expr::row(names).binary(operator, Expr::row(values)),
+        1 => names.remove(0).by_built_in(operator, values.remove(0)),
+        _ => Expr::row(names).by_built_in(operator, Expr::row(values)),
     }
 }

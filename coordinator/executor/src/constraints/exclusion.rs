@@ -71,7 +71,7 @@ struct Element<'a> {
 impl Element<'_> {
     /// Whether it conflicts with a value.
     fn compared(&self, value: Expr) -> Expr {
-        self.value.clone().binary(self.operator, value)
+        self.value.clone().by_built_in(self.operator, value)
     }
 
     /// Whether a value that conflicts with any value conflicts with itself.
@@ -418,7 +418,7 @@ impl<'a> Constraint<'a> {
     fn more_conflicts(&self, count: usize) -> Query {
         // A LIMIT would invite a scan that hopes for an early match, and mostly there is none.
         let rows = self.select(no_keys()).filtered(self.each(Element::compared));
-        let having = Some(Expr::from(Call::count()).binary(">", Expr::number(count)));
+        let having = Some(Expr::from(Call::count()).by_built_in(">", Expr::number(count)));
         Select { having, ..rows }.into()
     }
 
@@ -452,8 +452,8 @@ impl<'a> Constraint<'a> {
         let count = Expr::from(Call { filter: Some(conflicts.clone()), ..Call::count() });
         let itself = Expr::call("bool_or", [Expr::all([same.clone(), conflicts.clone()])]);
         let itself = Expr::coalesce(itself, false.into()).cast(TypeName::built_in("int4"));
-        let having =
-            Some(Expr::all([Expr::call("bool_or", [same.clone()]), count.binary(">", itself)]));
+        let has_other = count.by_built_in(">", itself);
+        let having = Some(Expr::all([Expr::call("bool_or", [same.clone()]), has_other]));
         let rows = Select::of(outputs).reading(Source::query(rows.filtered(near)).named("r"));
         let query = Select { having, ..rows.filtered(Expr::any([conflicts, same])) }.into();
         newest(session, query, self.parameters(values)).await
@@ -485,7 +485,7 @@ impl<'a> Constraint<'a> {
         let outputs = [
             key.clone().into(),
             before(key.clone()).named("other"),
-            column(range).binary("&&", before(column(range))).named("overlaps"),
+            column(range).by_built_in("&&", before(column(range))).named("overlaps"),
         ];
         let pairs = Select::of(outputs).reading(Source::query(rows).named("r"));
         let pairs = pairs.filtered(!Expr::call("isempty", [column(range)]));
@@ -495,7 +495,7 @@ impl<'a> Constraint<'a> {
     /// Compares each row with all earlier ones.
     fn conflicting_pairs(&self, rows: Select) -> Query {
         let compared = |name: &str, operator| {
-            Expr::column(["a", name]).binary(operator, Expr::column(["b", name]))
+            Expr::column(["a", name]).by_built_in(operator, Expr::column(["b", name]))
         };
         let conflicts = self
             .elements

@@ -242,7 +242,7 @@ fn has_one_of(
                 index_value(table, column).is(Test::Null)
             } else {
                 parameters.push((column.ty(table).without_alias().without_typmod(), value));
-                index_value(table, column).binary("=", Expr::parameter(parameters.len()))
+                index_value(table, column).by_built_in("=", Expr::parameter(parameters.len()))
             });
         }
         alternatives.push(Expr::all(conditions));
@@ -286,7 +286,7 @@ async fn duplicated_among(
     let rows = Select::of([shown])
         .reading(Source::only(ObjectName::of_oid(table.oid)))
         .filtered(condition);
-    let having = Some(Expr::from(Call::count()).binary(">", Expr::number(1)));
+    let having = Some(Expr::from(Call::count()).by_built_in(">", Expr::number(1)));
     let order_by = keys.iter().cloned().map(Into::into).collect();
     let query = Query { order_by, ..Select { having, ..rows.grouped(keys) }.into() };
     let rows = rows_with(session, query.limited(1), parameters, &[Scalar::Text.into()]).await?;

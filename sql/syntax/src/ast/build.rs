@@ -122,6 +122,14 @@ impl Expr {
         Kind::Binary(Box::new(self), OperatorName::bare(symbol), Box::new(right)).into()
     }
 
+    /// `self OPERATOR(pg_catalog.symbol) right`, which no user-defined operator can replace.
+    #[must_use]
+    pub fn by_built_in(self, symbol: &str, right: Self) -> Self {
+        let schema = Some("pg_catalog".to_owned());
+        let name = OperatorName { schema, ..OperatorName::bare(symbol) };
+        Kind::Binary(Box::new(self), name, Box::new(right)).into()
+    }
+
     /// `self IS test`.
     #[must_use]
     pub fn is(self, test: Test) -> Self {

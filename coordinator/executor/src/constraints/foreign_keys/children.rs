@@ -240,8 +240,8 @@ pub(super) fn condition(
         values.dedup_by(|a, b| a.sql_cmp(b) == std::cmp::Ordering::Equal);
         let (name, next) = (Expr::column([name]), parameters.len() + 1);
         if let Some((first, last)) = dense_run(&values) {
-            conditions.push(name.clone().binary(">=", Expr::parameter(next)));
-            conditions.push(name.binary("<=", Expr::parameter(next + 1)));
+            conditions.push(name.clone().by_built_in(">=", Expr::parameter(next)));
+            conditions.push(name.by_built_in("<=", Expr::parameter(next + 1)));
             parameters.extend([(child, first), (child, last)]);
             continue;
         }
@@ -254,9 +254,12 @@ pub(super) fn condition(
         };
         let collation = key.collations[at].filter(|_| !parent.scalar.is_row());
         let column = column.collated(collation.map(|it| collation_name(state, it)));
-        conditions.push(match values.len() {
-            1 => column.binary("=", Expr::parameter(next)),
-            count => column.is_in((next..next + count).map(Expr::parameter).collect()),
+        let wanted = (next..next + values.len()).map(Expr::parameter);
+        // IN cannot name the schema of its operator.
+        conditions.push(if values.len() == 1 || state.operators().any(|it| it.name == "=") {
+            Expr::any(wanted.map(|value| column.clone().by_built_in("=", value)))
+        } else {
+            column.is_in(wanted.collect())
         });
         parameters.extend(values.into_iter().map(|value| (ty, value)));
     }

@@ -292,7 +292,7 @@ async fn any_references(
             conditions.push(column.is(Test::Null));
         } else {
             parameters.push((ty.without_alias().without_typmod(), value.clone()));
-            conditions.push(column.binary("=", Expr::parameter(parameters.len())));
+            conditions.push(column.by_built_in("=", Expr::parameter(parameters.len())));
         }
     }
     let rows = Select::of([Expr::number(1)]).reading(Source::only(ObjectName::of_oid(key.child)));

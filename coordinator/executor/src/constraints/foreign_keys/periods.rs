@@ -103,7 +103,7 @@ fn columns(table: &str, named: &[(usize, String)]) -> Vec<Expr> {
 fn meets(one: &[Expr], other: &[Expr]) -> Expr {
     let pairs = one.iter().zip(other).enumerate();
     Expr::all(pairs.map(|(at, (a, b))| {
-        a.clone().binary(if at + 1 < one.len() { "=" } else { "&&" }, b.clone())
+        a.clone().by_built_in(if at + 1 < one.len() { "=" } else { "&&" }, b.clone())
     }))
 }
 
@@ -113,7 +113,7 @@ fn covers(key: &CompiledKey, parent: Source, values: &[Expr]) -> Expr {
     let ranges =
         Select::of([Expr::call("range_agg", own.last().cloned())]).reading(parent.named("pk"));
     let union = Expr::from(Kind::Subquery(Box::new(ranges.filtered(meets(&own, values)).into())));
-    let contained = Expr::all(values.last().map(|range| range.clone().binary("<@", union)));
+    let contained = Expr::all(values.last().map(|range| range.clone().by_built_in("<@", union)));
     Expr::coalesce(contained, false.into())
 }
 
