@@ -75,6 +75,11 @@ pub fn comparison(child: SqlType, parent: SqlType) -> Option<bool> {
     (casts_implicitly(child, parent) || narrows(child, parent)).then_some(false)
 }
 
+/// Whether a referencing value is cast to the referenced column's type before they are compared.
+pub fn is_cast(child: SqlType, parent: SqlType) -> bool {
+    comparison(child, parent) == Some(false) && !narrows(child, parent)
+}
+
 /// Whether two types are compared with each other, though the first has values that the second
 /// lacks.
 fn narrows(child: SqlType, parent: SqlType) -> bool {

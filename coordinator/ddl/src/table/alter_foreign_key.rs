@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use binder::expr::type_name::name_of;
 use catalog::objects::{ForeignKey, Table};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
@@ -18,6 +19,7 @@ use executor::inner_queries::rows_of;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use schema::counterparts::Counterparts;
+use schema::foreign_keys::is_cast;
 use schema::names::collation_name;
 use syntax::ast::{
     Expr, FromItem, Join, JoinCondition, JoinKind, ObjectName, Query, Select, Source, Test,
@@ -237,17 +239,22 @@ async fn find_key(
     has_parent: bool,
 ) -> Result<Option<Vec<Datum>>, Report> {
     let (state, parent) = (session.state(), current(session, key.referenced)?);
-    let own = key.columns.iter().filter_map(|attnum| child.column(*attnum));
-    let own: Vec<Expr> = own.map(|column| Expr::column(["fk", &column.name])).collect();
-    let referenced = key.referenced_columns.iter().filter_map(|attnum| parent.column(*attnum));
-    let referenced =
-        referenced.map(|column| (Expr::column(["pk", &column.name]), column.collation));
+    let (mut own, mut referenced, mut pairs) = (Vec::new(), Vec::new(), Vec::new());
+    for (from, to) in key.columns.iter().zip(&key.referenced_columns) {
+        let (Some(from), Some(to)) = (child.column(*from), parent.column(*to)) else { continue };
+        let mut value = Expr::column(["fk", &from.name]);
+        let other = Expr::column(["pk", &to.name]);
+        own.push(value.clone());
+        referenced.push(other.clone());
+        // The operator between the two types may take other values for equal than the key does.
+        if is_cast(from.ty, to.ty) {
+            value = value.cast(name_of(to.ty.without_alias().without_typmod())?);
+        }
+        let other = other.collated(to.collation.map(|it| collation_name(&state, it)));
+        pairs.push(value.by_built_in("=", other));
+    }
     let test = if has_parent { Expr::is_not } else { Expr::is };
-    let is_wanted = Expr::all(referenced.clone().take(1).map(|(it, _)| test(it, Test::Null)));
-    let pairs = own.iter().zip(referenced).map(|(own, (other, collation))| {
-        let other = other.collated(collation.map(|it| collation_name(&state, it)));
-        own.clone().by_built_in("=", other)
-    });
+    let is_wanted = Expr::all(referenced.into_iter().take(1).map(|it| test(it, Test::Null)));
     let condition = JoinCondition::On(Expr::all(pairs));
     let joins = vec![Join { kind: JoinKind::Left, right: source_of(among).named("pk"), condition }];
     let not_null = own.iter().map(|column| column.clone().is_not(Test::Null));
