@@ -25,6 +25,7 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::{Oid, RelationId};
 use common::sqlstate::SqlState;
+use compiler::accesses::AccessKind;
 use compiler::bound::{BoundStatement, OutputColumn};
 use parking_lot::Mutex;
 use schema::write_set::WriteSet;
@@ -274,11 +275,26 @@ impl Cursors {
         })
     }
 
-    /// Whether a cursor of the open block, or a statement that is running, names a relation.
+    /// Whether a cursor of the open block, or a statement that is running, names a relation or
+    /// may write it through a table above it.
     pub fn is_in_use(&self, relation: Oid) -> bool {
         let reads = |it: &Entry| it.level.is_some() && it.cursor.relations.contains(&relation);
         let names = |statement: &Arc<Prepared>| {
-            statement.bound.accesses.relations.iter().any(|used| used.relation == relation)
+            let state = statement.view.state();
+            statement.bound.accesses.relations.iter().any(|used| {
+                // An INSERT reaches partitions, but not the children of plain inheritance.
+                let writes_below = match used.kind {
+                    AccessKind::Insert => {
+                        let table = state.table(used.relation);
+                        table.is_some_and(|it| it.is_declaratively_partitioned())
+                    }
+                    AccessKind::Update | AccessKind::Delete => true,
+                    _ => false,
+                };
+                let is_below =
+                    || state.descendants(used.relation).iter().any(|it| it.oid == relation);
+                used.relation == relation || writes_below && is_below()
+            })
         };
         self.by_name.lock().values().any(reads) || self.running.lock().iter().any(names)
     }

@@ -27,6 +27,7 @@ use partition::key::KeyColumn;
 use schema::partition_routing::key_parts;
 use schema::schema_view::SchemaView;
 
+use crate::change::transaction::refuse_in_use;
 use crate::definition::table_builder::compare_bytes;
 use crate::dependency::{
     body_dependents, cast_dependents, remaining_callers, remaining_parts, temporary_keys,
@@ -162,6 +163,10 @@ fn encoded(table: &Table, index: &Index) -> Vec<KeyColumn> {
 
 /// Rewrites a table as it is, from its newest rows. One with declarative partitions must have none.
 async fn encode_again(session: &mut SessionState, table: Oid) -> Result<(), Report> {
+    // A running statement would write the rest of its rows to the old storage.
+    if let Some(found) = session.state().table(table) {
+        refuse_in_use(session, &found, "rewrite table")?;
+    }
     if session.state().table(table).is_some_and(|it| it.is_declaratively_partitioned()) {
         return refuse_other_hash(NewestRows::of(session).await?.session(), table).await;
     }

@@ -23,6 +23,7 @@ use syntax::ast::{Expr, ObjectName, Source};
 use syntax::table::partition_clause::{BoundValues, PartitionBound as WrittenBound};
 
 use crate::change::table_locks::{lock_against_writers, locked};
+use crate::change::transaction::refuse_in_use;
 use crate::definition::partition_key::invalid_partitioning;
 use crate::lookup::context::DdlContext;
 use crate::table::alteration::current;
@@ -80,7 +81,8 @@ pub(super) async fn bound(
         for member in std::iter::once(default.oid)
             .chain(context.state.descendants(default.oid).iter().map(|member| member.oid))
         {
-            locked(session, member).await?;
+            let member = locked(session, member).await?;
+            refuse_in_use(session, &member, "narrow the default partition")?;
         }
         if let Some(wanted) = condition(parent, &bound)
             && has_row_now(session, &default, wanted).await?

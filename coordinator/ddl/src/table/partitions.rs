@@ -26,6 +26,7 @@ use syntax::table::partition_clause;
 use crate::change::ids::Ids;
 use crate::change::proposal::{redefine, with_next_epochs};
 use crate::change::table_locks::locked;
+use crate::change::transaction::refuse_in_use;
 use crate::definition::draft::{TableDraft, UniqueDraft};
 use crate::definition::partition_key::{locale_orders, refuse_keys, refuse_unique_index};
 use crate::definition::{like, partition_triggers};
@@ -41,6 +42,7 @@ use crate::table::{alter_foreign_key, inherits};
 /// The partitioned table of a new partition, locked, with nothing in the way of its having one.
 pub(super) async fn prepare(session: &mut SessionState, table: Oid) -> Result<Arc<Table>, Report> {
     let table = locked(session, table).await?;
+    refuse_in_use(session, &table, "CREATE TABLE .. PARTITION OF")?;
     let Some(key) = &table.partition_key else {
         return Err(Report::new(
             SqlState::WRONG_OBJECT_TYPE,
