@@ -16,6 +16,8 @@ pub enum Method {
     /// The representations are the same.
     Relabel,
     ThroughText,
+    /// Two row types have the same visible columns, but perhaps other dropped or hidden ones.
+    ByColumns,
 }
 
 /// A cast between two types.

@@ -289,7 +289,7 @@ impl Cursors {
                         table.is_some_and(|it| it.is_declaratively_partitioned())
                     }
                     AccessKind::Update | AccessKind::Delete => true,
-                    _ => false,
+                    AccessKind::Select => false,
                 };
                 let is_below =
                     || state.descendants(used.relation).iter().any(|it| it.oid == relation);

@@ -76,7 +76,7 @@ fn of_typed_tables(state: &CatalogState) -> impl Iterator<Item = UserCast> + '_ 
     state.typed_tables().filter_map(|table| {
         let to = state.user_type(table.of_type?)?.value_type();
         let from = state.user_types().of_relation(table.oid)?.value_type();
-        Some(UserCast { from, to, context: CastContext::Implicit, method: Method::Relabel })
+        Some(UserCast { from, to, context: CastContext::Implicit, method: Method::ByColumns })
     })
 }
 

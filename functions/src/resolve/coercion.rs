@@ -415,6 +415,7 @@ impl UserCast {
         }
         let result = match &self.method {
             Method::Relabel => value,
+            Method::ByColumns => by_function(value.expr, value.ty, self.to, Path::Value, context),
             Method::ThroughText => {
                 let text = built_in(cx, value, Scalar::Text.into(), CastContext::Explicit)?;
                 return if to == text.ty {

@@ -156,7 +156,7 @@ impl TableBuilder<'_> {
         let (symbol, ty) = (tree.symbol.as_str(), column.ty(table));
         let operand = [("c".to_owned(), ty, None)];
         compiler::bind_expression(
-            &Expr::column(["c"]).by_built_in(symbol, Expr::column(["c"])),
+            &Expr::column(["c"]).binary(symbol, Expr::column(["c"])),
             &operand,
             Scalar::Bool.into(),
             self.settings,

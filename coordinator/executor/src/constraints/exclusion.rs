@@ -64,14 +64,36 @@ struct Element<'a> {
     value: Expr,
     ty: SqlType,
     operator: &'a str,
+    /// Whether the type has such an operator of its own, which no user-defined one then replaces.
+    is_built_in: bool,
     /// Whether it conflicts only with values that have the same encoding as a key.
     is_keyed: bool,
+}
+
+/// Whether a type has a built-in operator with this symbol. A constraint's operator exists, so it
+/// does unless a user has defined one.
+fn is_built_in(session: &SessionState, symbol: &str, ty: SqlType) -> bool {
+    let binds = || {
+        let call = Expr::column(["c"]).by_built_in(symbol, Expr::column(["c"]));
+        let operand = [("c".to_owned(), ty, None)];
+        let settings = session.expression_settings();
+        compiler::bind_expression(&call, &operand, Scalar::Bool.into(), &settings).is_ok()
+    };
+    !session.state().operators().any(|it| it.name == symbol) || binds()
 }
 
 impl Element<'_> {
     /// Whether it conflicts with a value.
     fn compared(&self, value: Expr) -> Expr {
-        self.value.clone().by_built_in(self.operator, value)
+        self.conflict(self.value.clone(), value)
+    }
+
+    /// Whether two values conflict.
+    fn conflict(&self, one: Expr, other: Expr) -> Expr {
+        match self.is_built_in {
+            true => one.by_built_in(self.operator, other),
+            false => one.binary(self.operator, other),
+        }
     }
 
     /// Whether a value that conflicts with any value conflicts with itself.
@@ -245,6 +267,7 @@ impl<'a> Constraint<'a> {
                 .collated(column.collation.map(|it| collation_name(&state, it))),
             ty: column.ty(table),
             operator,
+            is_built_in: is_built_in(session, operator, column.ty(table)),
             is_keyed: operator == "="
                 && KeyColumn::ascending(column.ty(table)).is_ordered()
                 && compares_bytes(&state, table, column),
@@ -494,16 +517,13 @@ impl<'a> Constraint<'a> {
 
     /// Compares each row with all earlier ones.
     fn conflicting_pairs(&self, rows: Select) -> Query {
-        let compared = |name: &str, operator| {
-            Expr::column(["a", name]).by_built_in(operator, Expr::column(["b", name]))
+        let is_later = Expr::column(["a", "n"]).by_built_in(">", Expr::column(["b", "n"]));
+        let compared = |name: &str, element: &Element<'_>| {
+            element.conflict(Expr::column(["a", name]), Expr::column(["b", name]))
         };
-        let conflicts = self
-            .elements
-            .iter()
-            .enumerate()
-            .map(|(at, it)| compared(&format!("c{at}"), it.operator));
-        let condition =
-            JoinCondition::On(Expr::all([compared("n", ">")].into_iter().chain(conflicts)));
+        let conflicts =
+            self.elements.iter().enumerate().map(|(at, it)| compared(&format!("c{at}"), it));
+        let condition = JoinCondition::On(Expr::all([is_later].into_iter().chain(conflicts)));
         let [first, right] =
             ["a", "b"].map(|alias| Source::table(ObjectName::new(["r"])).named(alias));
         let joins = vec![Join { kind: JoinKind::Inner, right, condition }];
