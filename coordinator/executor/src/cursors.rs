@@ -194,7 +194,13 @@ pub struct Cursors {
     by_name: Mutex<HashMap<String, Entry>>,
     moved: Arc<MovedRows>,
     /// The statements that are running and may run others, the innermost last.
-    running: Mutex<Vec<Arc<Prepared>>>,
+    running: Mutex<Vec<RunningStatement>>,
+}
+
+struct RunningStatement {
+    prepared: Arc<Prepared>,
+    /// Whether it has written all its rows, so that only its checks and AFTER triggers are left.
+    has_written: bool,
 }
 
 /// A statement whose tables are in use like those of a cursor, until this is dropped.
@@ -270,16 +276,25 @@ impl Cursors {
             BoundStatement::Utility(_) | BoundStatement::Call(_)
         );
         ((statement.bound.calls_routines || statement.has_triggers) && !is_utility).then(|| {
-            self.running.lock().push(Arc::clone(statement));
+            let prepared = Arc::clone(statement);
+            self.running.lock().push(RunningStatement { prepared, has_written: false });
             InUse(Arc::clone(self))
         })
     }
 
+    /// Notes whether the innermost statement has written all its rows. It may run again.
+    pub(crate) fn note_progress(&self, statement: &Arc<Prepared>, has_written: bool) {
+        let mut running = self.running.lock();
+        if let Some(last) = running.last_mut().filter(|it| Arc::ptr_eq(&it.prepared, statement)) {
+            last.has_written = has_written;
+        }
+    }
+
     /// Whether a cursor of the open block, or a statement that is running, names a relation or
-    /// may write it through a table above it.
+    /// may still write it through a table above it.
     pub fn is_in_use(&self, relation: Oid) -> bool {
         let reads = |it: &Entry| it.level.is_some() && it.cursor.relations.contains(&relation);
-        let names = |statement: &Arc<Prepared>| {
+        let names = |RunningStatement { prepared: statement, has_written }: &RunningStatement| {
             let state = statement.view.state();
             statement.bound.accesses.relations.iter().any(|used| {
                 // An INSERT reaches partitions, but not the children of plain inheritance.
@@ -293,7 +308,7 @@ impl Cursors {
                 };
                 let is_below =
                     || state.descendants(used.relation).iter().any(|it| it.oid == relation);
-                used.relation == relation || writes_below && is_below()
+                used.relation == relation || writes_below && !has_written && is_below()
             })
         };
         self.by_name.lock().values().any(reads) || self.running.lock().iter().any(names)

@@ -214,8 +214,10 @@ async fn run(
         }
         session.flush().await?;
     }
-    end_statement(session, &written).await?;
-    Ok(result)
+    session.cursors.note_progress(prepared, true);
+    let ended = end_statement(session, &written).await;
+    session.cursors.note_progress(prepared, false);
+    ended.map(|()| result)
 }
 
 /// Checks the constraints and fires the AFTER triggers of a statement that has written its rows.

@@ -239,7 +239,9 @@ async fn run(
         match task.what {
             What::Gone { action, old, new, .. } => {
                 let canonical = key.canonical(&old)?;
-                let cause = ends.partition_point(|end| *end <= task.number);
+                // A row is deleted only once, so all deletions of a round go together.
+                let cause =
+                    new.as_ref().map_or(0, |_| ends.partition_point(|end| *end <= task.number));
                 let gone = gone.entry((task.constraint, cause, new.is_some())).or_default();
                 gone.push(RemovedParent { number: task.number, action, canonical, old, new });
             }
