@@ -11,8 +11,9 @@ use functions::typed_expr::TypedExpr;
 use tree::{Expr as Tree, GroupItem, Kind, Select};
 
 use crate::context::environment::Environment;
+use crate::context::scope::Scope;
 
-/// So many keys over one value are wrapped. The aggregation refuses the others.
+/// So many keys over one value are wrapped. The aggregation refuses uses of the others.
 const WRAPPERS_MAX: usize = 32;
 
 /// The operand of a cast to another type, or of COLLATE.
@@ -53,8 +54,32 @@ fn is_enum_constant(tree: &Tree) -> bool {
         && matches!(bare(tree).kind, Kind::Constant(_))
 }
 
+/// The value that a key stands for.
+fn value_of<'t>(key: &'t Tree, select: &'t Select) -> &'t Tree {
+    if let Kind::Output(at) = key.kind { &select.outputs[at].value } else { key }
+}
+
+/// Whether a value is a column of a table whose primary key is in all sets. It is then a key too.
+fn is_dependent(value: &Tree, select: &Select, scope: &Scope) -> bool {
+    let Kind::Column(column) = value.kind else { return false };
+    let Some(table) = scope.table(column.item) else { return false };
+    let is_in_all_sets = |at: &usize| {
+        let plain = select.group_by.iter().flat_map(|item| match item {
+            GroupItem::Keys(keys) => keys.as_slice(),
+            _ => &[],
+        });
+        plain.map(|key| value_of(key, select)).any(|key| match key.kind {
+            Kind::Column(own) if own.item == column.item => {
+                table.column(own.number).is_ok_and(|it| it.value == table.columns[*at].value)
+            }
+            _ => false,
+        })
+    };
+    !table.primary_key.is_empty() && table.primary_key.iter().all(is_in_all_sets)
+}
+
 /// The keys of a query's grouping sets that may need wrappers, each with their number.
-pub(crate) fn relabelled_keys(select: &Select) -> Vec<(Tree, usize)> {
+pub(crate) fn relabelled_keys(select: &Select, scope: &Scope) -> Vec<(Tree, usize)> {
     let mut keys = Vec::new();
     let mut pending: Vec<&GroupItem> = select.group_by.iter().collect();
     while let Some(item) = pending.pop() {
@@ -64,11 +89,7 @@ pub(crate) fn relabelled_keys(select: &Select) -> Vec<(Tree, usize)> {
             GroupItem::Sets(items) => pending.extend(items),
         }
     }
-    for key in &mut keys {
-        if let Kind::Output(at) = key.kind {
-            *key = &select.outputs[at].value;
-        }
-    }
+    let keys: Vec<&Tree> = keys.into_iter().map(|key| value_of(key, select)).collect();
     let mut found: Vec<(Tree, usize)> = Vec::new();
     for key in keys.iter().copied().filter(|key| operand(key).is_some()) {
         interrupt::check();
@@ -77,7 +98,9 @@ pub(crate) fn relabelled_keys(select: &Select) -> Vec<(Tree, usize)> {
         }
         let is_rival = |other: &Tree| !is_same(other, key) && bare(other) == bare(key);
         let earlier = found.iter().filter(|(known, _)| is_rival(known)).count();
-        if earlier < WRAPPERS_MAX && (is_enum_constant(key) || keys.iter().any(|it| is_rival(it))) {
+        let has_rival =
+            keys.iter().any(|it| is_rival(it)) || is_dependent(bare(key), select, scope);
+        if earlier < WRAPPERS_MAX && (has_rival || is_enum_constant(key)) {
             found.push((key.clone(), earlier + 1));
         }
     }

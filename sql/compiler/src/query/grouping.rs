@@ -42,6 +42,10 @@ struct Key {
     value: Expr,
     /// The type and the collation, which `value` does not show.
     kind: (Scalar, Option<Collation>),
+    /// The first key with the same `value`, which stands for both in expressions.
+    twin: Option<usize>,
+    /// Whether some set has only one of this key and a later twin.
+    is_ambiguous: bool,
     /// The form by which values are compared, and its column in the groups.
     compared: Expr,
     name: Column,
@@ -95,13 +99,12 @@ impl Grouping {
     /// The arguments of GROUPING, as the aggregation knows its keys.
     fn grouping_arguments(&self, args: &[Expr]) -> Result<Vec<Expr>> {
         let compared = |arg: &Expr| {
-            self.keys.iter().find(|k| k.value == *arg).map(|k| k.compared.clone()).ok_or_else(
-                || {
-                    let message = "arguments to GROUPING must be grouping expressions of the \
-                                   associated query level";
-                    CompileError::new(SqlState::GROUPING_ERROR, message)
-                },
-            )
+            let key = self.keys.iter().find(|k| k.value == *arg).ok_or_else(|| {
+                let message = "arguments to GROUPING must be grouping expressions of the \
+                               associated query level";
+                CompileError::new(SqlState::GROUPING_ERROR, message)
+            })?;
+            Ok(key.unambiguous()?.compared.clone())
         };
         let args = args.iter().inspect(|_| common::tasks::interrupt::check());
         let mut all = args.map(compared).collect::<Result<Vec<_>>>()?;
@@ -158,6 +161,16 @@ impl Grouping {
 }
 
 impl Key {
+    /// Refuses a use of the value that could mean another key as well.
+    fn unambiguous(&self) -> Result<&Self> {
+        if !self.is_ambiguous {
+            return Ok(self);
+        }
+        Err(CompileError::unsupported(
+            "a value that is two keys of grouping sets, with other types or collations,",
+        ))
+    }
+
     fn result(&self) -> Expr {
         Expr::Column(self.result_name().clone())
     }
@@ -178,15 +191,6 @@ pub(crate) enum Kept {
 }
 
 impl Kept {
-    /// Chooses for an output, a sort key or a window function. A literal is a key where it is the
-    /// whole value, or the key of the window.
-    pub(crate) fn in_value(value: &Expr) -> Self {
-        let (partition, order) = window_of(value);
-        let mut keys = partition.iter().chain(order.iter().map(|key| &key.expr));
-        let is_key = value.as_literal().is_some() || keys.any(|key| !key.any_column_refs());
-        if is_key { Self::Nothing } else { Self::Literals }
-    }
-
     fn has(self, expr: &Expr) -> bool {
         let varies = |part: &Expr| match part {
             Expr::ScalarFunction(call) => {
@@ -249,6 +253,12 @@ impl Compiler<'_> {
                     positions.sort_unstable();
                     seen.insert(positions)
                 });
+            }
+            for at in 0..grouping.keys.len() {
+                let Some(twin) = grouping.keys[at].twin else { continue };
+                common::tasks::interrupt::check();
+                grouping.keys[twin].is_ambiguous |=
+                    sets.iter().any(|set| set.contains(&at) != set.contains(&twin));
             }
             grouping.sets = Some(sets);
         }
@@ -358,17 +368,19 @@ impl Compiler<'_> {
     fn add_key(&self, value: TypedExpr, grouping: &mut Grouping) -> Result<usize> {
         let cx = self.cx();
         let original = value.expr.clone();
-        let value = resolve::settle_unknown(&cx, value)?;
+        let mut value = resolve::settle_unknown(&cx, value)?;
         let kind = (value.ty.scalar, value.collation.collation());
-        let compared = resolve::group_key_expr(&cx, value.clone())?;
+        let mut compared = resolve::group_key_expr(&cx, value.clone())?;
+        let mut twin = None;
         for (at, key) in grouping.keys.iter().enumerate().filter(|(_, it)| it.value == original) {
-            if key.kind != kind && grouping.has_sets {
-                return Err(CompileError::unsupported(
-                    "grouping sets with keys that differ only by a cast or COLLATE inside them",
-                ));
-            }
-            if key.kind == kind || key.compared == compared.expr {
+            if key.kind == kind || key.compared == compared.expr && !grouping.has_sets {
                 return Ok(at);
+            }
+            // A set may have one without the other, so each is a column of its own.
+            if grouping.has_sets {
+                twin = twin.or(Some(at));
+                value = resolve::possibly_null(value);
+                compared = resolve::group_key_expr(&cx, value.clone())?;
             }
         }
         let new_name = |label| Column::from_name(plan_name(label, &self.unique("k")));
@@ -376,8 +388,40 @@ impl Compiler<'_> {
         // A column keeps its name, so that the references of subqueries still find it.
         let own = compared.expr.try_as_col().filter(|_| !has_set(&compared.expr));
         let name = own.cloned().unwrap_or_else(|| new_name("key"));
-        grouping.keys.push(Key { value: original, kind, compared: compared.expr, name, shown });
+        grouping.keys.push(Key {
+            value: original,
+            kind,
+            twin,
+            is_ambiguous: false,
+            compared: compared.expr,
+            name,
+            shown,
+        });
         Ok(grouping.keys.len() - 1)
+    }
+
+    /// An output, a sort key or a window function as one over the groups. A literal is a key where
+    /// it is the whole value, or a key of the window.
+    pub(crate) fn value_over_groups(
+        &self,
+        mut value: Expr,
+        grouping: &mut Grouping,
+        scope: &Scope,
+    ) -> Result<Expr> {
+        let is_key = |part: &Expr| {
+            part.as_literal().is_some() && grouping.keys.iter().any(|key| key.value == *part)
+        };
+        let has_key = |key: &Expr| !key.any_column_refs() && has_part(key, is_key);
+        // A frame of distances has its sort key among the arguments too.
+        if is_key(&value) || window_of(&value).1.iter().any(|key| has_key(&key.expr)) {
+            return self.over_groups(value, Kept::Nothing, grouping, scope);
+        }
+        if let Expr::WindowFunction(call) = &mut value {
+            for key in call.params.partition_by.iter_mut().filter(|key| !key.any_column_refs()) {
+                *key = self.over_groups(std::mem::take(key), Kept::Nothing, grouping, scope)?;
+            }
+        }
+        self.over_groups(value, Kept::Literals, grouping, scope)
     }
 
     /// An expression over the rows as one over the groups.
@@ -393,6 +437,7 @@ impl Compiler<'_> {
             if let Some(key) = grouping.keys.iter().find(|k| k.value == e)
                 && !(grouping.has_sets && kept.has(&e) && !self.is_volatile(&e))
             {
+                failure = failure.take().or(key.unambiguous().err());
                 return Ok(Transformed::new(key.result(), true, TreeNodeRecursion::Jump));
             }
             if matches!(kept, Kept::Literals) && self.ends_ordered_set(&e) {

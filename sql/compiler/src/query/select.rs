@@ -107,7 +107,10 @@ impl Compiler<'_> {
         locking: Option<(&str, RowColumns<'_>)>,
     ) -> Result<Relation> {
         let source = self.sources(&select.from, outer, ctes)?;
-        let (mut plan, collected) = self.with_row_order(select, source.plan)?;
+        let (mut plan, mut collected) = self.with_row_order(select, source.plan)?;
+        if collected.has_grouping_sets {
+            collected.relabelled_keys = relabelled_keys(select, &source.scope);
+        }
 
         let env = Environment {
             collected: Some(&collected),
@@ -224,10 +227,7 @@ impl Compiler<'_> {
             grouping.with_sets(&results)?;
         }
         let having = parts.having.take();
-        parts.rewrite(|value| {
-            let kept = Kept::in_value(&value);
-            self.over_groups(value, kept, &mut grouping, scope)
-        })?;
+        parts.rewrite(|value| self.value_over_groups(value, &mut grouping, scope))?;
         let having = having.map(|it| self.over_groups(it, Kept::Literals, &mut grouping, scope));
         parts.having = having.transpose()?;
         plan = self.with_direct_arguments(plan, collected, &mut grouping, scope)?;
@@ -264,9 +264,6 @@ impl Compiler<'_> {
             has_grouping_sets: select.group_by.iter().any(|it| !matches!(it, GroupItem::Keys(_))),
             ..Collected::default()
         };
-        if collected.has_grouping_sets {
-            collected.relabelled_keys = relabelled_keys(select);
-        }
         if needs_order(select) {
             plan = self.in_inherited_order(plan, select.filter.is_some())?;
             collected.row_order = self.number_at_sort(&mut plan.relation)?;
