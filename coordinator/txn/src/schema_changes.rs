@@ -323,6 +323,9 @@ impl SchemaChanges {
         let Some(mut rows) = rows else {
             return self.publish(Step::Publish(changes)).await.map(|()| None);
         };
+        if changes.iter().any(|change| matches!(change, Change::DropTable(_))) {
+            rows.note_dropped_rows();
+        }
         let participants = rows.prepare_participants();
         if participants.is_empty() {
             return self.commit_without_rows(rows, changes).await.map(|()| None);

@@ -192,6 +192,13 @@ impl Transaction {
         self.snapshot = Some(snapshot);
     }
 
+    /// Notes that it drops a table. That writes all its rows, so a serializable transaction must
+    /// validate its reads.
+    pub(crate) fn note_dropped_rows(&mut self) {
+        let has_read = |reads: &SerializableReads| !reads.log.by_group().is_empty();
+        self.has_written |= self.serializable.as_ref().is_some_and(has_read);
+    }
+
     /// The groups that must prepare its writes; none when it has not written.
     pub fn prepare_participants(&self) -> Vec<GroupId> {
         if self.has_written { self.participants.keys().copied().collect() } else { Vec::new() }

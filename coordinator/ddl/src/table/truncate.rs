@@ -8,15 +8,17 @@ use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use executor::inner_queries::has_row;
 use executor::result::StatementResult;
 use executor::session::newest_rows::NewestRows;
 use executor::session::{SessionState, definer};
 use executor::triggers::{Event, fire_for_statement, of_table};
+use schema::isolation::concurrent_change;
 use schema::names::split_name;
 use schema::notes::Truncation;
 use schema::target_table::TargetTable;
 use schema::write_set::WriteSet;
-use syntax::ast::{ObjectName, Query, RelationName};
+use syntax::ast::{ObjectName, Query, RelationName, Source};
 use syntax::parse::ParsedStatement;
 use syntax::table::Truncate;
 
@@ -275,6 +277,17 @@ async fn delete_from(session: &mut SessionState, tables: &[Arc<Table>]) -> Resul
         let session = &mut *definer::AsOwner::of(newest.session(), table.oid)?;
         let delete = definer::prepare_as_server(session, &parsed, Vec::new())?;
         executor::execute::execute_inside(session, &delete).await?;
+    }
+    drop(newest);
+
+    // The transaction would go on seeing the rows that others have deleted since its snapshot.
+    if session.transaction.snapshot().is_some() {
+        for table in tables {
+            let session = &mut *definer::AsOwner::of(session, table.oid)?;
+            if has_row(session, Source::only(ObjectName::of_oid(table.oid)), true.into()).await? {
+                return Err(concurrent_change(true));
+            }
+        }
     }
     Ok(())
 }
