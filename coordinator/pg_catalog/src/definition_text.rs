@@ -111,7 +111,7 @@ impl<'a> TriggerOwner<'a> {
             schema: view.schema,
             name: &view.name,
             columns: view.columns.clone(),
-            attnums: Vec::new(),
+            attnums: (1..=i16::MAX).take(view.columns.len()).collect(),
             triggers: &view.triggers,
         });
         tables.chain(views)

@@ -15,7 +15,7 @@ use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
 use schema::partition_routing::key_parts;
-use syntax::ast::{Expr, Kind, Test, TypeName};
+use syntax::ast::{Expr, Kind, Literal, Test, TypeName};
 use types::format_settings::FormatSettings;
 use types::text::quoting::quote_ident;
 use types::value::text_output::to_text;
@@ -79,7 +79,17 @@ impl Key {
     }
 
     fn is_present(&self) -> Expr {
-        self.value.clone().is_not(Test::Null)
+        self.null_test(false)
+    }
+
+    /// IS NULL or IS NOT NULL. For a composite value, these words would test its fields.
+    fn null_test(&self, is_null: bool) -> Expr {
+        let value = self.value.clone();
+        if self.ty.scalar.is_row() && !self.ty.is_array {
+            let (left, right) = (Box::new(value), Box::new(Literal::Null.into()));
+            return Kind::IsDistinct { left, right, negated: is_null }.into();
+        }
+        if is_null { value.is(Test::Null) } else { value.is_not(Test::Null) }
     }
 
     /// A value with its type, unless it shows that by itself.
@@ -155,7 +165,7 @@ fn listed(key: &Key, values: &[Datum]) -> Vec<Expr> {
     };
     match nulls.is_empty() {
         true => [key.is_present()].into_iter().chain(is_one).collect(),
-        false => vec![Expr::any([key.value.clone().is(Test::Null)].into_iter().chain(is_one))],
+        false => vec![Expr::any([key.null_test(true)].into_iter().chain(is_one))],
     }
 }
 

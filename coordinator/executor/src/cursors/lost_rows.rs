@@ -30,12 +30,18 @@ pub(crate) fn needs_snapshot(prepared: &Prepared) -> bool {
 }
 
 /// Notes which of the rows that a statement names by cursors are deleted, and fails with 40001 for
-/// one that may have moved. The statement itself reports a cursor that it cannot use.
+/// one that may have moved. It also refuses a cursor that has no row.
 pub(crate) async fn check(session: &SessionState, prepared: &Prepared) -> Result<(), Report> {
     let runs = !matches!(prepared.bound.statement, BoundStatement::Explain { analyze: false, .. });
     let Some(now) = session.held_snapshot().filter(|_| runs) else { return Ok(()) };
     for (name, relation) in &prepared.bound.accesses.cursors {
         let cursors = &session.cursors;
+        // The statement asks for the cursor's row only if it meets a row itself.
+        if let Some(table) = prepared.view.state().table_ref(*relation)
+            && cursors.get(name).is_some_and(|cursor| cursor.current.lock().is_none())
+        {
+            cursors.row_key(prepared.view.state(), name, *relation, &table.name)?;
+        }
         let since = cursors.by_name.lock().get(name).and_then(|entry| entry.snapshot.clone());
         let Some((cursor, since)) = cursors.get(name).zip(since) else { continue };
         let Ok((key, table)) = cursor.row_key(*relation, "") else { continue };
