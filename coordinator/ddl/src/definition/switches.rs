@@ -6,7 +6,7 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::settings::parse_bool;
-use schema::storage_parameters::{POLICY, SWITCHES, value};
+use schema::storage_parameters::{COLOCATION_GROUP, POLICY, SWITCHES, value};
 
 /// Checks those of a table with so many partitions, and spells them `true` or `false`. A reference
 /// table keeps its one partition.
@@ -38,8 +38,10 @@ pub(crate) fn settle(
     if !table.is_reference() {
         return Ok(());
     }
+    // Other tables may be co-located with it, and a dump may restore one of those first.
+    let is_restored = value(&table.options, COLOCATION_GROUP).is_some();
     if partitions > 1
-        || table.colocated_with.is_some()
+        || table.colocated_with.is_some() && !is_restored
         || value(&table.options, POLICY).is_some_and(|policy| policy != "fixed")
     {
         return refused(

@@ -14,8 +14,9 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::types::SqlType;
 use executor::constraints::foreign_keys::{periods, violation_of_existing};
-use executor::inner_queries::rows_of;
+use executor::inner_queries::{is_present, rows_of};
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use schema::counterparts::Counterparts;
@@ -239,13 +240,15 @@ async fn find_key(
     has_parent: bool,
 ) -> Result<Option<Vec<Datum>>, Report> {
     let (state, parent) = (session.state(), current(session, key.referenced)?);
-    let (mut own, mut referenced, mut pairs) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut own, mut not_null, mut pairs) = (Vec::new(), Vec::new(), Vec::new());
+    let mut is_wanted = None;
     for (from, to) in key.columns.iter().zip(&key.referenced_columns) {
         let (Some(from), Some(to)) = (child.column(*from), parent.column(*to)) else { continue };
         let mut value = Expr::column(["fk", &from.name]);
         let other = Expr::column(["pk", &to.name]);
         own.push(value.clone());
-        referenced.push(other.clone());
+        not_null.push(presence(value.clone(), from.ty, true));
+        is_wanted.get_or_insert_with(|| presence(other.clone(), to.ty, has_parent));
         // The operator between the two types may take other values for equal than the key does.
         if is_cast(from.ty, to.ty) {
             value = value.cast(name_of(to.ty.without_alias().without_typmod())?);
@@ -253,18 +256,26 @@ async fn find_key(
         let other = other.collated(to.collation.map(|it| collation_name(&state, it)));
         pairs.push(value.by_built_in("=", other));
     }
-    let test = if has_parent { Expr::is_not } else { Expr::is };
-    let is_wanted = Expr::all(referenced.into_iter().take(1).map(|it| test(it, Test::Null)));
     let condition = JoinCondition::On(Expr::all(pairs));
     let joins = vec![Join { kind: JoinKind::Left, right: source_of(among).named("pk"), condition }];
-    let not_null = own.iter().map(|column| column.clone().is_not(Test::Null));
     let has_key = if key.is_full { Expr::any(not_null) } else { Expr::all(not_null) };
     let rows = Select::of(own).reading(FromItem { first: source_of(child).named("fk"), joins });
-    let query = Query::from(rows.filtered(Expr::all([is_wanted, has_key]))).limited(1);
+    let query =
+        Query::from(rows.filtered(Expr::all(is_wanted.into_iter().chain([has_key])))).limited(1);
     let types: Vec<_> =
         key.columns.iter().filter_map(|attnum| child.column(*attnum)).map(|c| c.ty).collect();
     let rows = rows_of(&mut *AsOwner::of(session, child.oid)?, query, &types).await?;
     Ok(rows.into_iter().next())
+}
+
+/// Tests whether a value is there, or is NULL. IS NULL would test the fields of a composite one.
+fn presence(value: Expr, ty: SqlType, is_there: bool) -> Expr {
+    match (ty.scalar.is_row(), is_there) {
+        (true, true) => is_present(value),
+        (true, false) => !is_present(value),
+        (false, true) => value.is_not(Test::Null),
+        (false, false) => value.is(Test::Null),
+    }
 }
 
 /// The rows of a table that a foreign key covers: those of its partitions, but not of its children.
