@@ -9,9 +9,10 @@ use catalog::objects::{Check, Column, Generated, Index, Inheritance, Table, Temp
 use common::error::{ErrorKind, Report};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::tasks::interrupt;
 use common::types::{Scalar, SqlType};
 use common::version::PostgresVersion;
-use schema::storage_parameters::Parameter;
+use schema::storage_parameters::{OF_INDEXES, Parameter};
 use syntax::ast::{Expr, Ident, IndexElement, OperatorName, TypeName};
 use syntax::clause::sequence::SequenceOptions;
 use syntax::position::Span;
@@ -44,6 +45,8 @@ pub(crate) struct UniqueDraft {
     pub(crate) exclusion: Option<Exclusion>,
     /// Of one with WITHOUT OVERLAPS, which is an exclusion constraint.
     pub(crate) temporal: Option<TemporalKey>,
+    /// Whether the statement has it in its text, and does not copy it from another table.
+    pub(crate) is_written: bool,
     pub(crate) span: Span,
 }
 
@@ -60,10 +63,22 @@ impl UniqueDraft {
     pub(crate) fn is_declared_primary(&self) -> bool {
         self.is_primary || self.temporal == Some(TemporalKey::Primary)
     }
+
+    /// Whether it is a UNIQUE that adds nothing to another written key. One that places its index
+    /// asks for an index of its own.
+    fn repeats(&self, other: &Self) -> bool {
+        let is_plain = |key: &Self| key.is_written && key.exclusion.is_none();
+        is_plain(self)
+            && is_plain(other)
+            && !self.is_primary
+            && !self.parameters.iter().any(|(name, _)| OF_INDEXES.contains(&name.as_str()))
+            && (&self.columns, &self.include) == (&other.columns, &other.include)
+            && (self.nulls_not_distinct, self.timing) == (other.nulls_not_distinct, other.timing)
+    }
 }
 
 /// When a deferrable constraint is looked at; `None` for one that always holds.
-fn timing(Timing { is_deferrable, is_deferred }: Timing) -> Option<ConstraintTiming> {
+pub(crate) fn timing(Timing { is_deferrable, is_deferred }: Timing) -> Option<ConstraintTiming> {
     is_deferrable.then_some(ConstraintTiming { is_deferrable, initially_deferred: is_deferred })
 }
 
@@ -247,6 +262,27 @@ impl TableDraft {
         Ok(())
     }
 
+    /// Removes each UNIQUE that repeats the primary key or an earlier UNIQUE. The key that stays
+    /// takes its name, if it has none.
+    pub(crate) fn merge_repeated_keys(&mut self) {
+        let primary = self.uniques.iter().position(|key| key.is_primary && key.is_written);
+        let mut kept: Vec<usize> = primary.into_iter().collect();
+        let mut is_kept = vec![true; self.uniques.len()];
+        for at in (0..self.uniques.len()).filter(|at| Some(*at) != primary) {
+            interrupt::ticks(kept.len());
+            match kept.iter().find(|first| self.uniques[at].repeats(&self.uniques[**first])) {
+                Some(&first) => {
+                    let name = self.uniques[at].name.take();
+                    self.uniques[first].name = self.uniques[first].name.take().or(name);
+                    is_kept[at] = false;
+                }
+                None => kept.push(at),
+            }
+        }
+        let mut is_kept = is_kept.into_iter();
+        self.uniques.retain(|_| is_kept.next() == Some(true));
+    }
+
     /// Adds a table constraint.
     pub(crate) fn add_constraint(&mut self, tree: &Constraint) -> Result<(), Report> {
         self.constrain(tree, None)
@@ -262,6 +298,7 @@ impl TableDraft {
         let unique = UniqueDraft {
             name: name.clone(),
             timing: timing(attributes.timing),
+            is_written: true,
             span: tree.span,
             ..UniqueDraft::default()
         };

@@ -220,8 +220,9 @@ impl TableBuilder<'_> {
         let is_wanted = |columns: &[i16]| {
             columns.len() == wanted.len() && columns.iter().all(|attnum| wanted.contains(attnum))
         };
-        if let Some(unique) = parent.keys().find(|unique| is_wanted(&unique.columns)) {
-            refuse_deferrable(unique, "unique constraint")?;
+        let mut keys = parent.keys().filter(|unique| is_wanted(&unique.columns)).peekable();
+        let first = keys.peek().copied();
+        if let Some(unique) = keys.find(|unique| parent.timing_of(unique).is_none()) {
             return Ok((wanted, by(unique)));
         }
         let attnums = |index: &Index| index.columns.iter().map(|c| c.attnum).collect::<Vec<_>>();
@@ -232,6 +233,9 @@ impl TableBuilder<'_> {
             .map(Arc::as_ref)
             .chain(own)
             .find(|i| i.unique && i.predicate.is_none() && is_wanted(&attnums(i)));
+        if let (None, Some(deferrable)) = (index, first) {
+            refuse_deferrable(deferrable, "unique constraint")?;
+        }
         let index = index.ok_or_else(|| missing_key(parent, draft))?.oid;
         Ok((wanted, index))
     }

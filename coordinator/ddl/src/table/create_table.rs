@@ -372,6 +372,7 @@ fn draft(
         }
     }
     create.constraints().try_for_each(|constraint| draft.add_constraint(constraint))?;
+    draft.merge_repeated_keys();
     if whole.is_some() {
         // The others are as the partitioned table has them.
         draft.columns.retain(|column| create.columns().any(|said| said.name.name == column.name));

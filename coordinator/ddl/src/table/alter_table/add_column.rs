@@ -103,6 +103,7 @@ async fn define(
     let context = DdlContext::of(session);
     let mut draft = TableDraft { columns: table.columns.clone(), ..TableDraft::default() };
     draft.add_column(tree, &table.name, &context)?;
+    draft.merge_repeated_keys();
     let mut new = Table { columns: std::mem::take(&mut draft.columns), ..table.clone() };
     check_generated(&mut new.columns, &draft.generated, &context.settings)?;
     for owned in &draft.sequences {

@@ -14,7 +14,7 @@ use syntax::table::constraint::Constraint;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::redefine;
-use crate::definition::draft::UniqueDraft;
+use crate::definition::draft::{UniqueDraft, timing};
 use crate::dependency::key_dependents::referencing_keys;
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
@@ -31,9 +31,6 @@ pub(in crate::table) async fn add(
     index: &Ident,
     is_primary: bool,
 ) -> Result<(), Report> {
-    if given.attributes.timing.is_deferrable {
-        return Err(Report::unsupported("a deferrable unique constraint"));
-    }
     let context = DdlContext::of(session);
     let found = alteration.table(session)?;
     let table = found.oid;
@@ -53,25 +50,36 @@ pub(in crate::table) async fn add(
     }
     let column_name =
         |attnum: i16| found.column(attnum).map(|column| column.name.clone()).unwrap_or_default();
+    let columns: Vec<_> = index.columns.iter().map(|it| column_name(it.attnum)).collect();
     if is_primary {
         refuse_second_primary_key(&found)?;
-        let columns: Vec<_> = index.columns.iter().map(|it| column_name(it.attnum)).collect();
         for column in &columns {
             set_not_null(alteration, session, column).await?;
         }
-        if !is_relied_on(&context, &found, index.oid) {
-            // The table is kept by its key from now on, which makes the index needless.
-            redefine(session, table, |_, _| Ok(vec![Change::DropIndex(index.oid)])).await?;
-            let include = index.include.iter().map(|attnum| column_name(*attnum)).collect();
-            let key = UniqueDraft {
-                name: Some(name),
-                is_primary,
-                columns,
-                include,
-                ..UniqueDraft::default()
-            };
-            return Box::pin(add_unique(session, table, key)).await;
+    }
+    let timing = timing(given.attributes.timing);
+    if (is_primary || timing.is_some()) && !is_relied_on(&context, &found, index.oid) {
+        // The table is kept by its primary key from now on, which makes the index needless. A
+        // deferrable key needs an index that can hold a value twice.
+        redefine(session, table, |_, _| Ok(vec![Change::DropIndex(index.oid)])).await?;
+        let mut key = UniqueDraft {
+            name: Some(name),
+            is_primary,
+            columns,
+            timing,
+            include: index.include.iter().map(|attnum| column_name(*attnum)).collect(),
+            ..UniqueDraft::default()
+        };
+        if timing.is_some() {
+            key.nulls_not_distinct = index.nulls_not_distinct;
+            key.parameters.clone_from(&index.options);
         }
+        return Box::pin(add_unique(session, table, key)).await;
+    }
+    if timing.is_some() {
+        return Err(Report::unsupported(
+            "a deferrable key USING an index that other objects rely on",
+        ));
     }
     let oid = Ids::take(session, 1).await?.oid()?;
     redefine(session, table, |table, context| {
