@@ -94,7 +94,11 @@ pub(crate) async fn execute(
         .is_some()
         {
             if old.is_declaratively_partitioned() {
-                partition_triggers::spread(session, old.oid).await?;
+                let created = match statement {
+                    TriggerStatement::Create(create) => Some(create.name.name.as_str()),
+                    _ => None,
+                };
+                partition_triggers::spread(session, old.oid, created).await?;
             }
             return done();
         }
@@ -328,7 +332,7 @@ async fn add(
     let function = function_of(context, &create.function)?;
     let name = create.name.name.clone();
     let oid = match position_of(&owner.name, triggers, &name) {
-        Ok(at) if create.or_replace => triggers.remove(at).oid,
+        Ok(at) if create.or_replace => replaced(owner, &triggers.remove(at))?,
         _ => {
             refuse_taken(owner, triggers, &name)?;
             Ids::take(session, 1).await?.oid()?
@@ -358,6 +362,17 @@ async fn add(
         }),
     });
     Ok(())
+}
+
+/// The oid of a trigger that OR REPLACE may replace.
+fn replaced(owner: &Owner, old: &Trigger) -> Result<Oid, Report> {
+    let kind = match (old.constraint, old.parent) {
+        (_, Some(_)) => "an internal or a child trigger",
+        (Some(_), None) => "a constraint trigger",
+        (None, None) => return Ok(old.oid),
+    };
+    let message = format!("trigger \"{}\" for relation \"{}\" is {kind}", old.name, owner.name);
+    Err(Report::new(SqlState::DUPLICATE_OBJECT, message))
 }
 
 /// The attribute numbers of the columns in UPDATE OF.

@@ -483,7 +483,8 @@ fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), R
         let Some(target) = session.target_table(&view, event.table)? else { continue };
         let own = Some(Arc::clone(&target.table))
             .filter(|table| table.triggers.iter().any(Trigger::has_transition_tables));
-        for table in own.into_iter().chain(watchers(view.state(), &target.table)) {
+        let is_named = |table: &Arc<Table>| event.part_target.is_none_or(|it| it == table.oid);
+        for table in own.into_iter().chain(watchers(view.state(), &target.table)).filter(is_named) {
             let operation =
                 if is_move { Event::Update } else { event_of(versions(event)) }.operation();
             let position =

@@ -39,6 +39,7 @@ impl TargetTable {
                 new,
                 moved_to: None,
                 due_triggers: None,
+                part_target: None,
             });
         }
     }

@@ -377,4 +377,7 @@ pub struct RowEvent {
     /// The AFTER triggers with WHEN or UPDATE OF that are due for it. The point path, which writes
     /// one row, leaves their conditions to the end of the statement, and has `None`.
     pub due_triggers: Option<Vec<Oid>>,
+    /// In a statement of several parts: the table that the row's part names. Only that table's
+    /// transition tables get the row.
+    pub part_target: Option<Oid>,
 }

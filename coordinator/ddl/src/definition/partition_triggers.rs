@@ -2,7 +2,7 @@
 //! that fire.
 
 use catalog::objects::Table;
-use catalog::objects::triggers::Trigger;
+use catalog::objects::triggers::{Trigger, TriggerFiring};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -50,8 +50,13 @@ pub(crate) fn follow(
     Ok(())
 }
 
-/// Brings the copies in a table and in its partitions up to date.
-pub(crate) async fn spread(session: &mut SessionState, table: Oid) -> Result<(), Report> {
+/// Brings the copies in a table and in its partitions up to date. The copies of the trigger named
+/// `created` are enabled, whatever the state of those that they replace.
+pub(crate) async fn spread(
+    session: &mut SessionState,
+    table: Oid,
+    created: Option<&str>,
+) -> Result<(), Report> {
     let state = session.state();
     for member in state.table(table).into_iter().chain(state.descendants(table)) {
         let whole = member
@@ -68,7 +73,12 @@ pub(crate) async fn spread(session: &mut SessionState, table: Oid) -> Result<(),
                 Ids::take(session, whole.as_ref().map_or(1, |whole| 1 + whole.triggers.len()))
                     .await?;
             redefine(session, member.oid, |table, _| {
-                follow(whole.as_deref(), table, &mut ids).map(|()| Vec::new())
+                follow(whole.as_deref(), table, &mut ids)?;
+                let is_new = |it: &&mut Trigger| it.parent.is_some() && created == Some(&it.name);
+                for copy in table.triggers.iter_mut().filter(is_new) {
+                    (copy.is_enabled, copy.firing) = (true, TriggerFiring::Origin);
+                }
+                Ok(Vec::new())
             })
             .await?;
         }

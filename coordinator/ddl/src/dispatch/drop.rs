@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use catalog::objects::Table;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
@@ -79,6 +80,10 @@ pub(super) async fn execute(
             }
             _ => true,
         });
+        // A schema or a type takes tables along that are in neither list.
+        for table in changes.iter().filter_map(|it| dropped_table(&context, it)) {
+            refuse_pending(session, &table, "DROP TABLE").await?;
+        }
         changes.extend(partitioned_tables(&context.state, &gone)?);
         if changes.is_empty()
             || propose(session, context.state.version(), &changes).await?.is_some()
@@ -87,6 +92,10 @@ pub(super) async fn execute(
         }
     }
     Err(too_many_attempts())
+}
+
+fn dropped_table(context: &DdlContext, change: &Change) -> Option<Arc<Table>> {
+    if let Change::DropTable(oid) = change { context.state.table(*oid) } else { None }
 }
 
 /// Handles one name of a DROP. A table or view is added to `gone`, because it must be locked first.

@@ -223,7 +223,7 @@ pub(super) async fn attach(
         mark_partitioned(context, &parent)
     })
     .await?;
-    partition_triggers::spread(session, table.oid).await
+    partition_triggers::spread(session, table.oid, None).await
 }
 
 /// Gives a table the counterparts that it lacks of a partitioned table's keys. `wanted` returns the
@@ -413,5 +413,5 @@ pub(super) async fn detach(
             Box::pin(alter_foreign_key::refuse_references(session, (child, key), &table)).await?;
         }
     }
-    partition_triggers::spread(session, table.oid).await
+    partition_triggers::spread(session, table.oid, None).await
 }

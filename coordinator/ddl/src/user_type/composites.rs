@@ -24,6 +24,7 @@ use crate::dependency::field_dependents::Retyped;
 use crate::lookup::collation_names::column_collation;
 use crate::lookup::columns::check_column_count;
 use crate::lookup::context::DdlContext;
+use crate::lookup::relations::missing_relation;
 use crate::table::alter_table;
 use crate::user_type::type_statements::display_name;
 
@@ -67,15 +68,12 @@ pub(crate) async fn alter(
 ) -> Result<StatementResult, Report> {
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
-        let ty = context.existing_type(name)?;
+        let ty = context.user_type(name)?.ok_or_else(|| missing_relation(name))?;
         if changes.is_empty() {
             return Ok(StatementResult::Command("ALTER TYPE".into()));
         }
         if ty.rows().is_none() {
-            return Err(Report::new(
-                SqlState::UNDEFINED_TABLE,
-                format!("relation \"{}\" does not exist", name.dotted()),
-            ));
+            return Err(missing_relation(name));
         }
         let old =
             ty.rows().filter(|_| context.state.user_type(ty.oid).is_some()).ok_or_else(|| {

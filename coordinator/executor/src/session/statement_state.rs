@@ -16,6 +16,8 @@ pub struct StatementState {
     pub found_keys: FoundKeys,
     /// The columns that it assigns, for UPDATE OF triggers.
     pub assigned: Assigned,
+    /// The table that its running part writes, if it has parts and fires triggers.
+    pub(crate) part_target: Option<Oid>,
     /// The rows that it has changed, for transition tables.
     pub changed_rows: ChangedRows,
     /// Set by TRUNCATE and table rewrites: no row is looked at for foreign keys or triggers.

@@ -30,7 +30,8 @@ fn is_conditional(trigger: &Trigger) -> bool {
     trigger.condition.is_some() || !trigger.columns.is_empty()
 }
 
-/// Notes which triggers are due for the stored row that has just been added to `unsent`.
+/// Notes which triggers are due for the stored row that has just been added to `unsent`, and which
+/// part of the statement has written it.
 pub(crate) async fn test_conditions(
     session: &mut SessionState,
     target: &TargetTable,
@@ -38,6 +39,9 @@ pub(crate) async fn test_conditions(
     new: Option<&[Datum]>,
     unsent: &Unsent,
 ) -> Result<(), Report> {
+    if let Some(named) = session.statement.part_target.filter(|_| target.fires_after_rows()) {
+        unsent.with_last_event(|event| event.part_target = Some(named));
+    }
     let mut due: Option<Vec<Oid>> = None;
     for trigger in of_table(target).filter(|trigger| is_conditional(trigger)) {
         if session.settings.activates(trigger) && !session.statement.ignores_row_events {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use common::datum::Datum;
 use common::error::Report;
+use common::ids::Oid;
 use common::types::SqlType;
 use compiler::bound::{
     BoundInsert, BoundPart, BoundQuery, BoundStatement, ConflictAction, RowCheckKind,
@@ -107,7 +108,8 @@ impl Written {
     }
 }
 
-/// Runs a part. UPDATE OF goes by the columns that this part assigns.
+/// Runs a part. UPDATE OF goes by the columns that this part assigns, and transition tables by the
+/// table that it names.
 async fn run_part(
     session: &mut SessionState,
     given: &PlanInputs<'_>,
@@ -118,12 +120,24 @@ async fn run_part(
     if given.prepared.has_triggers {
         let own = triggers::assigned_by_part(session, statement)?;
         of_all = Some(std::mem::replace(&mut session.statement.assigned, own));
+        session.statement.part_target = target_of(statement);
     }
     let outcome = carry_out(session, given, statement, written).await;
     if let Some(of_all) = of_all {
         session.statement.assigned = of_all;
+        session.statement.part_target = None;
     }
     outcome
+}
+
+fn target_of(statement: &BoundStatement) -> Option<Oid> {
+    match statement {
+        BoundStatement::Insert(insert) => Some(insert.target),
+        BoundStatement::Update(update) => Some(update.target),
+        BoundStatement::Delete(delete) => Some(delete.target),
+        BoundStatement::Merge(merge) => Some(merge.target),
+        _ => None,
+    }
 }
 
 async fn carry_out(
