@@ -4,6 +4,7 @@
 //! The order is PostgreSQL's: oldest first, each followed by its own dependents, and a table's
 //! later columns before its earlier ones.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use catalog::objects::operators::{Cast, CastMethod};
@@ -14,6 +15,7 @@ use common::composites::RowType;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use common::tasks::stack;
 use common::types::SqlType;
 use common::user_types::{UserType, UserTypeKind};
 use schema::routine_signatures::constructed;
@@ -204,42 +206,51 @@ impl DdlContext {
     /// The column of a table whose values are of a type, or have values of it in them, that
     /// PostgreSQL finds first: the names of both.
     pub(crate) fn first_column_of(&self, ty: &UserType) -> Option<(String, String)> {
-        self.first_column_below(ty, &[])
+        self.first_column_below(ty, &mut HashSet::new())
     }
 
-    /// The same, without the views in `passed`. An earlier release has accepted views that contain
-    /// their own rows.
-    fn first_column_below(&self, ty: &UserType, passed: &[Oid]) -> Option<(String, String)> {
-        let columns = [ty.array_oid, ty.oid].into_iter().find_map(|named| {
-            let mut direct = self.direct_dependents(named, &[]);
-            direct.sort_by_key(|object| (object.position().0, object.position().1.0));
-            direct.into_iter().find_map(|object| match object {
-                Object::Column(table, attnum) => {
-                    Some((table.name.clone(), table.column(attnum)?.name.clone()))
-                }
-                Object::Type(of) | Object::Attribute(of, _) => self.first_column_below(&of, passed),
-                Object::Table(_) | Object::Routine(_) | Object::View(..) => None,
-            })
-        });
-        columns
-            .or_else(|| self.first_column_through_views(ty, passed))
-            .or_else(|| self.first_column_below(&*multirange_of(self, ty)?, passed))
+    /// The same, without the types in `seen`. Many paths may lead to one type, and an earlier
+    /// release has accepted views that contain their own rows.
+    fn first_column_below(
+        &self,
+        ty: &UserType,
+        seen: &mut HashSet<Oid>,
+    ) -> Option<(String, String)> {
+        if !seen.insert(ty.oid) {
+            return None;
+        }
+        stack::guarded(|| {
+            let columns = [ty.array_oid, ty.oid].into_iter().find_map(|named| {
+                let mut direct = self.direct_dependents(named, &[]);
+                direct.sort_by_key(|object| (object.position().0, object.position().1.0));
+                direct.into_iter().find_map(|object| match object {
+                    Object::Column(table, attnum) => {
+                        Some((table.name.clone(), table.column(attnum)?.name.clone()))
+                    }
+                    Object::Type(of) | Object::Attribute(of, _) => {
+                        self.first_column_below(&of, seen)
+                    }
+                    Object::Table(_) | Object::Routine(_) | Object::View(..) => None,
+                })
+            });
+            columns
+                .or_else(|| self.first_column_through_views(ty, seen))
+                .or_else(|| self.first_column_below(&*multirange_of(self, ty)?, seen))
+        })
     }
 
     /// The first column that stores the rows of a view with a column of a type.
     fn first_column_through_views(
         &self,
         ty: &UserType,
-        passed: &[Oid],
+        seen: &mut HashSet<Oid>,
     ) -> Option<(String, String)> {
         [ty.array_oid, ty.oid].into_iter().find_map(|named| {
             self.state
                 .views_mentioning(named)
-                .filter(|view| !passed.contains(&view.oid))
                 .filter(|view| view.columns.iter().any(|(_, shown)| shown.oid() == named))
                 .find_map(|view| {
-                    let row = self.state.user_types().of_relation(view.oid)?;
-                    self.first_column_below(row, &[passed, &[view.oid][..]].concat())
+                    self.first_column_below(self.state.user_types().of_relation(view.oid)?, seen)
                 })
         })
     }
@@ -257,7 +268,7 @@ impl DdlContext {
             );
             Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
         };
-        if let Some(found) = self.first_column_through_views(ty, &[]) {
+        if let Some(found) = self.first_column_through_views(ty, &mut HashSet::new()) {
             return Err(refused(found));
         }
         let mut out = Vec::new();
