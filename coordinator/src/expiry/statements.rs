@@ -78,7 +78,7 @@ impl Statements {
         // An index finds the rows if it can.
         let expiry = table.expiry_definition().ok_or_else(|| Report::internal("no rows expire"))?;
         let written = unresolved(&expiry, &session.expression_settings())?;
-        let expired = Expr::stored(&expiry).binary("<=", Expr::call("now", []));
+        let expired = Expr::stored(&expiry).by_built_in("<=", Expr::call("now", []));
         let find = |condition| {
             bind(session, select(key.clone(), condition).limited(passed_over + PASS_ROWS), &[])
         };
@@ -225,5 +225,9 @@ fn bound_on_column(expiry: &Expr) -> Option<Expr> {
     let days =
         Expr::when(Expr::any(["year", "month"].map(has)), Expr::number(4), Some(Expr::number(0)));
     let margin = days.binary("*", interval(Expr::string("1 day")));
-    Some(column.clone().binary("<=", Expr::call("now", []).binary("-", span).binary("+", margin)))
+    Some(
+        column
+            .clone()
+            .by_built_in("<=", Expr::call("now", []).binary("-", span).binary("+", margin)),
+    )
 }

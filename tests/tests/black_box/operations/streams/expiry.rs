@@ -69,6 +69,18 @@ fn the_settings_of_the_owner_do_not_move_the_time_of_expiry() {
 }
 
 #[test]
+fn a_user_defined_operator_does_not_decide_what_has_expired() {
+    let (mut client, _partita, _directory) = alone(
+        "CREATE DOMAIN moment AS timestamptz;
+        CREATE FUNCTION always(moment, timestamptz) RETURNS bool RETURN true;
+        CREATE OPERATOR <= (function = always, leftarg = moment, rightarg = timestamptz);
+        CREATE TABLE leases (id int PRIMARY KEY, ends moment) WITH (expire_at = 'ends');
+        INSERT INTO leases VALUES (1, '2000-01-01'), (2, 'infinity')",
+    );
+    await_rows(&mut client, "SELECT id FROM leases", "2");
+}
+
+#[test]
 fn rules_and_deferred_triggers_act_on_expired_rows() {
     let (mut client, _partita, _directory) = alone(
         "CREATE ROLE keeper; GRANT CREATE ON SCHEMA public TO keeper; SET LOCAL ROLE keeper;
