@@ -2,6 +2,8 @@
 //! run in the current one.
 
 use catalog::objects::Table;
+use catalog::state::CatalogState;
+use catalog::state::changes::Change;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::constraints::unique_keys;
@@ -72,7 +74,23 @@ pub(crate) async fn refuse_pending(
     Ok(())
 }
 
-/// Only the first of these, for a command that leaves the rows where they are.
+/// The same for each table that these changes drop.
+pub(crate) async fn refuse_pending_drops(
+    session: &mut SessionState,
+    state: &CatalogState,
+    changes: &[Change],
+) -> Result<(), Report> {
+    for change in changes {
+        if let Change::DropTable(oid) = change
+            && let Some(table) = state.table(*oid)
+        {
+            refuse_pending(session, &table, "DROP TABLE").await?;
+        }
+    }
+    Ok(())
+}
+
+/// 55006 only for a table that a query is still using, if a command leaves its rows in place.
 pub(crate) fn refuse_in_use(
     session: &SessionState,
     table: &Table,

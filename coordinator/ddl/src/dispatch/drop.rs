@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use catalog::objects::Table;
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
@@ -22,7 +21,7 @@ use syntax::clause::object_kind::ObjectKind;
 use syntax::statement::object::{DropObjects, ObjectType};
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
-use crate::change::transaction::refuse_pending;
+use crate::change::transaction::{refuse_pending, refuse_pending_drops};
 use crate::database::drop_schema;
 use crate::dependency::constant_dependents::drop_naming;
 use crate::dependency::key_dependents::{cascade_to_foreign_keys, referencing_keys};
@@ -81,9 +80,7 @@ pub(super) async fn execute(
             _ => true,
         });
         // A schema or a type takes tables along that are in neither list.
-        for table in changes.iter().filter_map(|it| dropped_table(&context, it)) {
-            refuse_pending(session, &table, "DROP TABLE").await?;
-        }
+        refuse_pending_drops(session, &context.state, &changes).await?;
         changes.extend(partitioned_tables(&context.state, &gone)?);
         if changes.is_empty()
             || propose(session, context.state.version(), &changes).await?.is_some()
@@ -92,10 +89,6 @@ pub(super) async fn execute(
         }
     }
     Err(too_many_attempts())
-}
-
-fn dropped_table(context: &DdlContext, change: &Change) -> Option<Arc<Table>> {
-    if let Change::DropTable(oid) = change { context.state.table(*oid) } else { None }
 }
 
 /// Handles one name of a DROP. A table or view is added to `gone`, because it must be locked first.

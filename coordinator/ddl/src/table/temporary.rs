@@ -16,7 +16,7 @@ use executor::session::temporary_tables::tables_of_commit;
 use crate::change::consequences::Consequences;
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
-use crate::change::transaction::end_alone;
+use crate::change::transaction::{end_alone, refuse_pending_drops};
 use crate::database::drop_schema;
 use crate::dependency::relation_dependents::{drop_dependents, heirs};
 use crate::lookup::context::DdlContext;
@@ -146,16 +146,24 @@ pub async fn drop_abandoned_schema(session: &mut SessionState) -> Result<(), Rep
 async fn drop_objects(session: &mut SessionState, with_schema: bool) -> Result<(), Report> {
     let Some(name) = session.temporary_schema.clone() else { return Ok(()) };
     let is_alone = session.open_block(true);
-    let done = Box::pin(empty(session, &name, with_schema)).await;
+    let done = Box::pin(empty(session, &name, with_schema, is_alone)).await;
     let done = done.map(|()| StatementResult::Command(String::new()));
     end_alone(session, is_alone, done).await.map(drop)
 }
 
-async fn empty(session: &mut SessionState, schema: &str, with_schema: bool) -> Result<(), Report> {
+async fn empty(
+    session: &mut SessionState,
+    schema: &str,
+    with_schema: bool,
+    is_alone: bool,
+) -> Result<(), Report> {
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
         let Some(schema) = context.state.schema_named(schema) else { return Ok(()) };
         let mut changes = drop_schema::emptied(&context, schema)?;
+        if !is_alone {
+            refuse_pending_drops(session, &context.state, &changes).await?;
+        }
         changes.extend(with_schema.then_some(Change::DropSchema(schema.oid)));
         if changes.is_empty()
             || drop_with_dependents(session, context.state.version(), &changes).await?

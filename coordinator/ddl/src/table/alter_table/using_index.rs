@@ -14,6 +14,7 @@ use syntax::table::constraint::Constraint;
 
 use crate::change::ids::Ids;
 use crate::change::proposal::redefine;
+use crate::comment;
 use crate::definition::draft::{UniqueDraft, timing};
 use crate::dependency::key_dependents::referencing_keys;
 use crate::index::partition_indexes;
@@ -63,7 +64,7 @@ pub(in crate::table) async fn add(
         // deferrable key needs an index that can hold a value twice.
         redefine(session, table, |_, _| Ok(vec![Change::DropIndex(index.oid)])).await?;
         let mut key = UniqueDraft {
-            name: Some(name),
+            name: Some(name.clone()),
             is_primary,
             columns,
             timing,
@@ -74,24 +75,35 @@ pub(in crate::table) async fn add(
             key.nulls_not_distinct = index.nulls_not_distinct;
             key.parameters.clone_from(&index.options);
         }
-        return Box::pin(add_unique(session, table, key)).await;
+        Box::pin(add_unique(session, table, key)).await?;
+        return pass_on(session, (&context, &found), index.oid, &name).await;
     }
     if timing.is_some() {
         return Err(Report::unsupported(
             "a deferrable key USING an index that other objects rely on",
         ));
     }
+    adopt(session, &index, &name, is_primary).await
+}
+
+/// Adds a key that an existing index enforces. The index takes the key's name.
+async fn adopt(
+    session: &SessionState,
+    index: &Index,
+    name: &str,
+    is_primary: bool,
+) -> Result<(), Report> {
     let oid = Ids::take(session, 1).await?.oid()?;
-    redefine(session, table, |table, context| {
-        if name != old {
-            refuse_taken_name(context, table.schema, &name)?;
+    redefine(session, index.table, |table, context| {
+        if name != index.name {
+            refuse_taken_name(context, table.schema, name)?;
         }
-        refuse_taken_constraint(table, &name)?;
+        refuse_taken_constraint(table, name)?;
         let columns = index.columns.iter().map(|column| column.attnum).collect();
         let enforced_by = Enforcement::Index(index.oid);
         table.uniques.push(UniqueConstraint {
             oid,
-            name: name.clone(),
+            name: name.to_owned(),
             is_primary,
             columns,
             enforced_by,
@@ -99,7 +111,33 @@ pub(in crate::table) async fn add(
             temporal: None,
             include: Vec::new(),
         });
-        Ok(vec![Change::AlterIndex(Index { name: name.clone(), ..Index::clone(&index) })])
+        Ok(vec![Change::AlterIndex(Index { name: name.to_owned(), ..index.clone() })])
+    })
+    .await
+}
+
+/// Gives the index of a new key the comment and the CLUSTER mark of the index that it replaces.
+async fn pass_on(
+    session: &SessionState,
+    (before, table): (&DdlContext, &Table),
+    replaced: Oid,
+    key: &str,
+) -> Result<(), Report> {
+    let text = before.state.comment(replaced, 0).map(|it| it.text.as_str());
+    let is_clustered = table.hints.clustered_on == Some(replaced);
+    if text.is_none() && !is_clustered {
+        return Ok(());
+    }
+    redefine(session, table.oid, |table, _| {
+        let key = table.uniques.iter().find(|it| it.name == key);
+        let index = match key.ok_or_else(|| Report::internal("a new key has gone"))? {
+            UniqueConstraint { enforced_by: Enforcement::Index(index), .. } => *index,
+            stored_by => stored_by.oid,
+        };
+        if is_clustered {
+            table.hints.clustered_on = Some(index);
+        }
+        Ok(vec![comment::change(index, 0, text)])
     })
     .await
 }
