@@ -95,7 +95,9 @@ fn run_plan_under(nodes: &mut Nodes, transaction: impl Fn(&mut Client) + Sync) -
     static CORE: Mutex<()> = Mutex::new(());
     let _core = CORE.lock().unwrap_or_else(PoisonError::into_inner);
     let node = nodes.process(0).id().to_string();
-    let pinned = Command::new("taskset").args(["-apc", "0", &node]).output().unwrap();
+    // The command fails if one of the node's threads ends meanwhile.
+    let pin = || Command::new("taskset").args(["-apc", "0", &node]).output().unwrap();
+    let pinned = (0..10).map(|_| pin()).find(|it| it.status.success()).unwrap_or_else(pin);
     assert!(pinned.status.success(), "{pinned:?}");
     let mut client = nodes.client(1);
     let proposed = "SELECT plan FROM partita.rebalance_plans WHERE state = 'proposed'";
