@@ -15,7 +15,7 @@ x-node: &node
     PARTITA_RPC: 0.0.0.0:7400
     PARTITA_HTTP: 0.0.0.0:7480
     # Only this machine reaches the published ports, and calls between nodes stay in this project's network. Before you publish a port on another
-    # address, set PARTITA_PASSWORD; docs/security.md describes TLS.
+    # address, set PARTITA_PASSWORD; docs/operate/security.md describes TLS.
     PARTITA_INSECURE: "true"
     PARTITA_PASSWORD: ${PARTITA_PASSWORD:-}
 

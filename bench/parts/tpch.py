@@ -22,7 +22,7 @@ DATAFUSION = "datafusion==55.0.0"
 TABLES = ["region", "nation", "supplier", "customer", "part", "partsupp", "orders", "lineitem"]
 QUERIES = {
     f"query {int(file.stem)}": file.read_text()
-    for file in sorted((ROOT / "tpch/queries").glob("*.sql"))
+    for file in sorted((ROOT / "bench/tpch/queries").glob("*.sql"))
 }
 LOADING, INDEXING = "loading all tables", "CREATE INDEX, both"
 INDEXES = "CREATE INDEX ON lineitem (l_partkey, l_suppkey); CREATE INDEX ON orders (o_custkey);"
@@ -50,7 +50,7 @@ def data_files(scale_factor: float) -> Path:
 
 
 def create_tables(server: Server) -> None:
-    schema = (ROOT / "tpch/schema.sql").read_text()
+    schema = (ROOT / "bench/tpch/schema.sql").read_text()
     if not isinstance(server, Partita):
         schema = re.sub(r"^\) PARTITION BY .*;$", ");", schema, flags=re.MULTILINE)
     server.sql(schema)

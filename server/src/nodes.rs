@@ -43,7 +43,7 @@ fn limit_statements(
     // The storage of very many workers has a minimum that may exceed its share.
     let bytes = memory_bytes.saturating_sub(storage_bytes).max(memory_bytes / 2);
     common::machine::headroom::configure(bytes);
-    query::memory::configure(bytes, spill_directory)
+    batch::memory::configure(bytes, spill_directory)
         .map_err(ServerError::part("cannot prepare the directory for spill files"))
 }
 

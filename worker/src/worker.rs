@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use batch::scan::ScanSource;
 use catalog::client::CatalogCache;
 use catalog::oracle::local::LocalOracle;
 use common::clock::Clock;
@@ -16,7 +17,6 @@ use common::error::{Report, SqlError};
 use common::ids::{
     CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId,
 };
-use query::scan::ScanSource;
 use rpc::advisory_api::{AdvisoryReply, AdvisoryRequest};
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;

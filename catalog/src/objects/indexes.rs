@@ -39,7 +39,7 @@ pub struct RowComputation {
     #[serde(rename = "text")]
     pub definition: Stored,
     pub ty: SqlType,
-    /// The same over the stored row, compiled: see `query::stored_expression`.
+    /// The same over the stored row, compiled: see `batch::stored_expression`.
     pub code: Bytes,
     /// It calls user-defined functions, which only a coordinator can run. `code` then only names
     /// the columns that it reads.

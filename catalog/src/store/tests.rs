@@ -229,8 +229,10 @@ fn a_failed_commit_leaves_nothing_and_the_next_one_works() {
 #[test]
 fn the_migration_can_be_interrupted_at_every_step() {
     let directory = tempfile::tempdir().unwrap();
-    let archive =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/format-1/start-killed.tar.gz");
+    let archive = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../tests/upgrade/fixtures/format-1/start-killed.tar.gz"
+    );
     assert!(
         std::process::Command::new("tar")
             .arg("-xzf")

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use batch::statistics::Urgency;
 use catalog::objects::Table;
 use catalog::objects::privileges::Members;
 use catalog::objects::roles::CHECKPOINT;
@@ -15,7 +16,6 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use query::statistics::Urgency;
 use schema::names::split_name;
 use schema::privileges::may_maintain;
 use schema::settings::auto_explain::is_built_in_library;

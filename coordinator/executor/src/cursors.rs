@@ -349,7 +349,7 @@ impl Cursors {
             [&*cursor.state, now].map(|state| state.table(table).map(|table| table.storage));
         let storage = before
             .filter(|_| before == after)
-            .ok_or_else(|| query::access::table::repartitioned(relation_name))?;
+            .ok_or_else(|| batch::access::table::repartitioned(relation_name))?;
         let key = self.moved.follow(storage, key.into(), cursor.first_move)?;
         Ok((key.unwrap_or_default().into(), table))
     }

@@ -6,15 +6,15 @@ mod traffic;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch::access::paths::{Route, RouteKind};
+use batch::describe::route_text;
 use common::datum::Datum;
 use common::error::Report;
 use compiler::accesses::Accesses;
 use compiler::bound::{BoundParts, BoundStatement, ExplainFormat, OutputColumn};
 use futures::TryStreamExt;
 use logical::LogicalQuery;
-use query::access::paths::{Route, RouteKind};
-use query::describe::route_text;
-use row_plan::Costs;
+use planner::Costs;
 use syntax::parse::ParsedStatement;
 use syntax::statement::Statement;
 

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use batch::context::StatementContext;
 use bytes::Bytes;
 use catalog::objects::routines::Routine;
 use common::datum::Datum;
@@ -17,7 +18,6 @@ use functions::context::CatalogLookup;
 use functions::routines::Invocation;
 use futures::future::BoxFuture;
 use partition::key::KeyColumn;
-use query::context::StatementContext;
 use schema::schema_view::SchemaView;
 use schema::settings::Settings;
 use syntax::parse::ParsedStatement;

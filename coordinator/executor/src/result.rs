@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
+use batch::memory::Spool;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -17,8 +18,7 @@ use common::row::decode_row;
 use common::types::SqlType;
 use compiler::bound::OutputColumn;
 use futures::StreamExt;
-use query::memory::Spool;
-use row_plan::StoredColumns;
+use planner::StoredColumns;
 
 use crate::copy::{copy_in, copy_out};
 use crate::result::stream::{ResultStream, batch_rows};

@@ -6,13 +6,13 @@ pub(crate) mod function_call;
 
 use std::sync::Arc;
 
+use batch::context::StatementContext;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::FIRST_USER_OID;
 use common::types::SqlType;
 use functions::answers::Answers;
 use functions::routines::{Invocation, Parts};
-use query::context::StatementContext;
 use schema::target_table::TargetTable;
 use types::format_settings::FormatSettings;
 
@@ -27,7 +27,7 @@ pub(crate) struct SessionRoutines<'a> {
     pub(crate) context: &'a StatementContext,
 }
 
-impl row_plan::Routines for SessionRoutines<'_> {
+impl planner::Routines for SessionRoutines<'_> {
     fn call<'a>(
         &'a mut self,
         invocation: &'a Invocation,

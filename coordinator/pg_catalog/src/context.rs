@@ -7,6 +7,8 @@ use executor::triggers::schema_events::EventFiring;
 use std::any::Any;
 use std::sync::{Arc, OnceLock, Weak};
 
+use batch::context::StatementContext;
+use batch::system::SystemRows;
 use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
@@ -19,8 +21,6 @@ use executor::hosts::StatementRunner;
 use executor::session::prepared_statements::PreparedStatements;
 use executor::session::{SessionState, SharedNotices};
 use functions::context::SessionSettings;
-use query::context::StatementContext;
-use query::system::SystemRows;
 use rpc::locks::LockWait;
 use schema::built_in::{definitions, lookup, objects};
 use schema::names;

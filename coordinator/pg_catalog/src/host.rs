@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use batch::context::StatementContext;
 use binder::schema::{ColumnInfo, RelationInfo, RelationKind};
 use catalog::objects::Sequence;
 use common::types::Scalar;
@@ -10,7 +11,6 @@ use executor::hosts::CatalogFunctions;
 use executor::session::SessionState;
 use functions::context::CatalogLookup;
 use logical::RowSource;
-use query::context::StatementContext;
 use schema::built_in::definitions;
 use schema::schema_view::{SchemaView, SystemCatalog};
 use schema::settings::Settings;

@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
+use batch::memory::Reservation;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
-use query::memory::Reservation;
 
 /// The memory of an entry, beside its key.
 const ENTRY_BYTES: usize = 128;

@@ -12,6 +12,8 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, UInt32Array};
 use arrow::datatypes::{Field, Schema, SchemaRef};
 use arrow::record_batch::RecordBatch;
+use batch::context::StatementContext;
+use batch::system::{Sought, SystemRows, SystemSource, SystemTable};
 use binder::schema::TABLE_OID;
 use common::array::Array;
 use common::columns::array_from;
@@ -21,8 +23,6 @@ use common::types::{Scalar, SqlType};
 use common::version::PostgresVersion;
 use datafusion::error::{DataFusionError, Result};
 use futures::future::BoxFuture;
-use query::context::StatementContext;
-use query::system::{Sought, SystemRows, SystemSource, SystemTable};
 use schema::built_in::definitions::SystemRelation;
 
 use crate::context::SystemContext;
@@ -52,7 +52,7 @@ pub(super) fn rows_for_function(
     let (view, reading) =
         (SystemView::new(relation), Reading::new(&system.catalog, system).of(relation));
     let rows = txn::sequences::wait(async {
-        view.computed(reading, &[]).await.map_err(|error| query::errors::report(&error))
+        view.computed(reading, &[]).await.map_err(|error| batch::errors::report(&error))
     })?;
     system.computed.lock().push(((relation.oid, relation.version), Arc::clone(&rows)));
     Ok(rows)

@@ -198,7 +198,7 @@ fn a_later_transaction_gets_the_rows_that_were_kept() {
         let reading = Reading::new(&system.catalog, &system);
         if provider::kept::find((TABLE, None), &reading).is_none() {
             computed += 1;
-            let rows = query::system::SystemRows::new(arrow::array::RecordBatch::new_empty(
+            let rows = batch::system::SystemRows::new(arrow::array::RecordBatch::new_empty(
                 Arc::new(Schema::empty()),
             ));
             provider::kept::keep((TABLE, None), &reading, &Arc::new(rows));
@@ -247,7 +247,7 @@ async fn narrowing_loses_no_row() {
         values.dedup();
         assert!(!values.is_empty(), "{name}");
         for value in values {
-            let sought = [query::system::Sought { column, values: vec![value] }];
+            let sought = [batch::system::Sought { column, values: vec![value] }];
             let only = provider::narrowing::relations(relation, &system.catalog, &sought).unwrap();
             let some =
                 compute(&Reading { only: Some(&only), ..Reading::new(&system.catalog, &system) });

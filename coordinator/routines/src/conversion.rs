@@ -1,6 +1,7 @@
 //! Type conversion in PL/pgSQL assignments: by an assignment cast, or else by the output function
 //! of one type and the input function of the other.
 
+use batch::row_expression::RowExpression;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
@@ -11,7 +12,6 @@ use executor::session::SessionState;
 use functions::context::{CastContext, ExprContext, ParameterTypes, SessionSettings};
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
-use query::row_expression::RowExpression;
 use types::system::object_names;
 use types::value::text_output::to_text;
 

@@ -240,7 +240,7 @@ impl Declared {
     pub(super) fn check_column(&self, position: usize, value: &Datum) -> Result<(), Report> {
         let checked =
             self.domain.as_ref().map_or(Ok(()), |guard| guard.check_column(position, value));
-        checked.map_err(|error| query::errors::report(&error))
+        checked.map_err(|error| batch::errors::report(&error))
     }
 
     /// Refuses what the domain does not take.

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use bytes::Bytes;
 use catalog::objects::{ForeignKey, Table};
 use catalog::state::CatalogState;
@@ -17,7 +18,6 @@ use functions::collation_classes::class_of;
 use functions::context::SessionSettings;
 use functions::resolve::casts_implicitly;
 use partition::key::{KeyColumn, KeySchema};
-use query::row_expression::RowExpression;
 use syntax::ast::Expr;
 use types::format_settings::FormatSettings;
 

@@ -4,6 +4,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
+use batch::stored_expression::{compiled, decode, positions};
 use catalog::objects::declarative_partitions::{
     KeyOrder, KeyPart, PartitionBound, PartitionKey, RangeEnd, RowKey,
 };
@@ -14,8 +16,6 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use query::row_expression::RowExpression;
-use query::stored_expression::{compiled, decode, positions};
 use types::format_settings::FormatSettings;
 use types::text::quoting::quote_literal;
 

@@ -4,6 +4,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
+use batch::access::table::PartitaTable;
+use batch::access::table_tree::TableTree;
+use batch::sampled_table::SampledTable;
 use binder::schema::{
     CatalogView, CheckOption, ColumnInfo, InsteadOf, Provider, RelationInfo, RelationKind,
     RowSecurity, RuleInfo, UniqueKey, ViewInfo,
@@ -25,9 +28,6 @@ use functions::context::SessionSettings;
 use functions::routines::Routines;
 use logical::RowSource;
 use parking_lot::Mutex;
-use query::access::table::PartitaTable;
-use query::access::table_tree::TableTree;
-use query::sampled_table::SampledTable;
 
 use crate::built_in::functions::object_text;
 use crate::built_in::{lookup, row_types};

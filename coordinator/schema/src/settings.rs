@@ -34,8 +34,8 @@ use functions::routines::Routines;
 
 use compiler::accesses::Accesses;
 
+use batch::freshness::IndexFreshness;
 use functions::context::{SearchSettings, SessionSettings};
-use query::freshness::IndexFreshness;
 use types::format_settings::FormatSettings;
 use types::text::encodings::Charset;
 

@@ -4,7 +4,7 @@
 //! So everything that decides where rows and index entries are stored can also be written as a
 //! parameter. [`shown`] derives the parameters from the catalog's objects, so that they are right
 //! after any rename or schema change; [`colocation`] names the groups of co-located tables.
-//! docs/reference.md lists the parameters.
+//! docs/reference/sql.md lists the parameters.
 
 pub mod colocation;
 pub mod shown;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
+use batch::stored_expression::IndexedValues;
 use binder::schema::NoCatalog;
 use bytes::Bytes;
 use catalog::objects::{
@@ -17,8 +19,6 @@ use functions::context::SessionSettings;
 use functions::typed_expr::TypedExpr;
 use partition::bounds::Bounds;
 use printer::Printer;
-use query::row_expression::RowExpression;
-use query::stored_expression::IndexedValues;
 use rpc::worker_api::Precondition;
 
 use crate::routine_signatures;

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use bytes::Bytes;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{Column, Enforcement, Generated, Index, IndexScope, PartitionMap, Table};
@@ -27,7 +28,6 @@ use functions::domains::{Conditions, Guard, in_domain};
 use functions::effects::has_part;
 use functions::routines::{as_call, has_call};
 use partition::bounds::Bounds;
-use query::row_expression::RowExpression;
 use rpc::worker_api::LockMode;
 use types::format_settings::FormatSettings;
 
@@ -72,7 +72,7 @@ pub fn compile_over(
 
 /// What is wrong with a value for what a guard is for.
 pub fn check_domain(guard: &Guard, value: &Datum) -> Result<(), Report> {
-    guard.check(value).map_err(|error| query::errors::report(&error))
+    guard.check(value).map_err(|error| batch::errors::report(&error))
 }
 
 /// What the domains of parameters' types want of their values.

@@ -4,6 +4,7 @@ pub(crate) mod duplicate_keys;
 
 use std::collections::BTreeMap;
 
+use batch::memory::Reservation;
 use bytes::Bytes;
 use catalog::objects::PartitionMap;
 use catalog::state::CatalogState;
@@ -11,7 +12,6 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::{GroupId, Oid, RelationId};
 use partition::bounds::Bounds;
-use query::memory::Reservation;
 use rpc::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
 
 use crate::notes::{Note, Notes};

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use batch::planner::Planner;
 use catalog::client::CatalogCache;
 use catalog::oracle::local::LocalOracle;
 use catalog::state::CatalogState;
@@ -17,7 +18,6 @@ use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
 use common::tasks::Flag;
 use parking_lot::Mutex;
-use query::planner::Planner;
 use rpc::catalog_api::CatalogApi;
 use rpc::coordinator_api::{
     ActivityState, CoordinatorApi, IndexBuild, Notified, SessionEnd, SessionInfo, SessionLock,

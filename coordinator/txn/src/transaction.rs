@@ -25,6 +25,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use batch::read_log::ReadLog;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{
@@ -32,7 +33,6 @@ use common::ids::{
 };
 use common::sqlstate::SqlState;
 use futures::future::join_all;
-use query::read_log::ReadLog;
 use rpc::worker_api::{
     FoundRow, LockWait, Outcome, PartitionWrites, Precondition, ReadingTransaction, UndoRequest,
     WriteRequest, WriteResponse,

@@ -12,12 +12,12 @@ pub mod deferred;
 
 use std::sync::Arc;
 
+use batch::read_log::ReadLog;
 use bytes::Bytes;
 use catalog::objects::triggers::ConstraintTiming;
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp};
 use common::sqlstate::SqlState;
-use query::read_log::ReadLog;
 use rpc::worker_api::{FoundRow, LockWait, ReadAt, Reading};
 use schema::foreign_keys::CompiledKey;
 use schema::isolation::{Isolation, Modes, NewModes, concurrent_change};

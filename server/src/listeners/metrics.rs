@@ -95,7 +95,7 @@ pub(super) async fn text(
     gauges.one(
         "statement_memory_bytes",
         "Memory that statements have reserved",
-        query::memory::reserved_bytes() as f64,
+        batch::memory::reserved_bytes() as f64,
     );
     if let Some(space) = data.and_then(|data| RealDisk.space(data)) {
         gauges.one(

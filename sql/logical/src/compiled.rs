@@ -13,7 +13,7 @@ use crate::slots::{Slots, slot_of};
 use crate::substitution::Substitution;
 
 /// The rows of a [`Relation::Given`]. Columns beyond its slots are ignored.
-pub type GivenRows = query::memory::KeptRows;
+pub type GivenRows = batch::memory::KeptRows;
 
 /// A compiled query, with the rows that it has been given so far. A copy shares the query.
 #[derive(Clone, Debug)]

@@ -7,11 +7,11 @@
 use std::sync::Arc;
 
 use arrow::datatypes::DataType;
+use batch::system::SystemTable;
 use catalog::objects::Table;
 use datafusion::catalog::TableProvider;
 use datafusion::logical_expr::expr::{AggregateFunction, WindowFunction};
 use datafusion::logical_expr::{Expr, SortExpr, lit};
-use query::system::SystemTable;
 
 use crate::shared::SharedQuery;
 use crate::slots::{Slot, SlotName, SlotSet, Slots, column, columns, slot_of};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use arrow::datatypes::DataType;
+use batch::system::SystemTable;
 use catalog::objects::Table;
 use common::row::{ROW_KEY, ROW_VERSION, ROW_XMIN, TABLE_OID};
 use datafusion::catalog::TableProvider;
-use query::system::SystemTable;
 
 use crate::relation::{Item, Relation, SystemItem, TableItem};
 use crate::slots::{SlotName, Slots};

@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use batch::inverted::{SearchedColumn, is_inverted, searched_columns, tokens};
+use batch::stored_expression::{IndexedValues, may_refuse_rows};
 use bytes::Bytes;
 use catalog::objects::{Index, IndexScope, Table};
 use catalog::state::CatalogState;
@@ -12,8 +14,6 @@ use common::row::encode_bytea_row;
 use common::row::{Field as StoredField, RowError, RowReader, encode_row, width_of};
 use common::types::{Scalar, SqlType};
 use partition::key::KeySchema;
-use query::inverted::{SearchedColumn, is_inverted, searched_columns, tokens};
-use query::stored_expression::{IndexedValues, may_refuse_rows};
 use smallvec::SmallVec;
 
 use crate::error::{Result, WorkerError};

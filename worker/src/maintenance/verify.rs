@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use batch::access::paths::partition_ref;
 use bytes::Bytes;
 use catalog::objects::IndexScope;
 use catalog::state::CatalogState;
 use common::ids::{GroupId, PartitionId, RelationId};
 use partition::range::KeyRange;
-use query::access::paths::partition_ref;
 use rpc::maintenance_api::{IndexFault, MaintenanceReply, VerifyRequest};
 use rpc::worker_api::{GetRequest, LockWait, PartitionRef, ReadAt, ReadContext};
 

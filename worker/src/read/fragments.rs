@@ -19,6 +19,6 @@ impl Core {
         // Its snapshot is older than any later seal.
         self.pass_gates(|gate| gate.is_complete).await?;
         let source = Arc::new(StorageScan::new(self, request.rows_read.clone()));
-        Ok(query::distributed::fragment::run(request, source)?)
+        Ok(batch::distributed::fragment::run(request, source)?)
     }
 }

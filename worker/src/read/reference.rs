@@ -8,9 +8,9 @@
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
+use batch::scan::ScanSpec;
 use common::ids::GroupId;
 use futures::{StreamExt, TryStreamExt, stream};
-use query::scan::ScanSpec;
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::worker_api::{Answer, BatchStream, FragmentRequest, ReadAt, ReadContext};
 

@@ -2,9 +2,9 @@
 
 use arrow::datatypes::SchemaRef;
 use arrow::record_batch::RecordBatch;
+use batch::scan::ScanSpec;
 use common::ids::Timestamp;
 use parking_lot::Mutex;
-use query::scan::ScanSpec;
 
 /// Bytes of all copies together, and their number. A larger table is fetched for each join.
 pub(super) const BYTES_MAX: usize = 64 << 20;

@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::SchemaRef;
+use batch::scan::{AccessPath, ScanPiece, ScanSource, ScanSpec};
 use bytes::Bytes;
 use common::error::SqlError;
 use common::ids::{GroupId, RelationId, ShardId, Timestamp, TransactionId};
@@ -30,7 +31,6 @@ use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::TryStreamExt;
 use partition::range::{KeyRange, successor};
-use query::scan::{AccessPath, ScanPiece, ScanSource, ScanSpec};
 use rpc::worker_api::{BatchStream, FragmentRequest, ReadContext, RowsRead};
 use storage::{Progress, ScanEnd, ScanRange, View};
 
@@ -178,7 +178,7 @@ impl ScanSource for StorageScan {
                 return self.open(&whole, 0, context, schema, task);
             }
             let (fetch, scan) = (
-                query::distributed::reference::fetch(&schema, context, task),
+                batch::distributed::reference::fetch(&schema, context, task),
                 (whole, Arc::clone(&schema)),
             );
             let batches = futures::stream::once(
@@ -187,7 +187,7 @@ impl ScanSource for StorageScan {
             .try_flatten();
             return Ok(Box::pin(RecordBatchStreamAdapter::new(
                 schema,
-                batches.map_err(query::errors::raise),
+                batches.map_err(batch::errors::raise),
             )));
         }
         let order = spec.merge_order(&schema).filter(|_| pieces.len() > 1);

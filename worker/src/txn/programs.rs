@@ -1,15 +1,15 @@
-//! The [row programs](query::row_program) that coordinators have sent, compiled.
+//! The [row programs](batch::row_program) that coordinators have sent, compiled.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch::row_expression::RowExpression;
+use batch::row_program::{RowChange, RowProgram};
 use bytes::Bytes;
 use common::clock::Clock;
 use common::tasks::interrupt::{self, Signal};
 use parking_lot::RwLock;
-use query::row_expression::RowExpression;
-use query::row_program::{RowChange, RowProgram};
 
 /// Compiled programs that a group keeps, and the bytes of the largest.
 const PROGRAMS_MAX: usize = 512;

@@ -79,7 +79,7 @@ impl Core {
         if request.is_serializable {
             participant.remember(&plan);
         }
-        let is_large = locks > query::memory::batch_bytes() / BATCH_BYTES_PER_LOCK;
+        let is_large = locks > batch::memory::batch_bytes() / BATCH_BYTES_PER_LOCK;
         let places = is_large.then(|| plan.places());
         let sizes = std::mem::take(&mut plan.sizes);
         let frame = provisional(&participant, plan);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use query::row_program::RowChange;
+use batch::row_program::RowChange;
 use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::worker_api::{
     CommitRequest, CommitResponse, LockedRow, PartitionWrites, Precondition, RowWrite,

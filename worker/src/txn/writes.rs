@@ -9,10 +9,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use batch::replacement;
 use bytes::Bytes;
 use catalog::state::CatalogState;
 use common::ids::{Oid, OwnWrites, RelationId, ShardId, Timestamp, TransactionId};
-use query::replacement;
 use rpc::locks::{LockMode, LockWait};
 use rpc::worker_api::{PartitionWrites, Precondition, RowWrite, WriteOutcome};
 use smallvec::SmallVec;

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
+use batch::vector_index::VectorIndex;
 use catalog::objects::Index;
 use catalog::state::CatalogState;
 use common::ids::{Oid, RelationId};
-use query::vector_index::VectorIndex;
 
 use crate::error::{Result, WorkerError};
 use crate::index::entries::{EntryMaker, with_pending_columns};

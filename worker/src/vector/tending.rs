@@ -7,11 +7,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch::memory::GraphMemory;
 use common::ids::Timestamp;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::RwLock;
 use partition::range::KeyRange;
-use query::memory::GraphMemory;
 use rpc::maintenance_api::GraphPhase;
 use storage::{History, ScanRange};
 use vectors::graph::{Graph, NodeId, Saved};

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray};
 use arrow::datatypes::{DataType, Field, Int32Type, Schema, UInt64Type};
+use batch::scan::{AccessPath, ScanColumn, ScanPiece, ScanSpec};
 use bytes::Bytes;
 use catalog::objects::Index;
 use common::ids::Timestamp;
 use datafusion::execution::TaskContext;
 use futures::TryStreamExt;
-use query::scan::{AccessPath, ScanColumn, ScanPiece, ScanSpec};
 use rpc::worker_api::*;
 
 use crate::cluster::{Cluster, TestTable, entry_key, n_of, row, types};

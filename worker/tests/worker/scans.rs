@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::Int64Type;
+use batch::scan::{AccessPath, MergeColumn, ScanColumn, ScanPiece, ScanSpec};
 use bytes::Bytes;
 use catalog::state::changes::Change;
 use common::datum::Datum;
@@ -13,7 +14,6 @@ use common::sqlstate::SqlState;
 use datafusion::error::DataFusionError;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use futures::TryStreamExt;
-use query::scan::{AccessPath, MergeColumn, ScanColumn, ScanPiece, ScanSpec};
 use rpc::worker_api::*;
 
 use crate::cluster::{Cluster, TestTable, row, types, until};

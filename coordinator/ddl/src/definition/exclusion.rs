@@ -1,6 +1,7 @@
 //! The definition of an EXCLUDE constraint: an index that says what is compared, the operators, and
 //! the check of written rows.
 
+use batch::inverted::is_inverted;
 use catalog::objects::triggers::{Trigger, TriggerFiring};
 use catalog::objects::{
     Enforcement, IndexColumn, IndexState, Maintenance, Table, TemporalKey, UniqueConstraint,
@@ -9,7 +10,6 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use partition::key::KeyColumn;
-use query::inverted::is_inverted;
 use syntax::ast::{Expr, Ident, OperatorName};
 use syntax::table::constraint;
 

@@ -1,11 +1,11 @@
-//! Which GIN, GiST and SP-GiST indexes get entries ([`query::inverted`]).
+//! Which GIN, GiST and SP-GiST indexes get entries ([`batch::inverted`]).
 
+use batch::inverted::{POSITIONS_PROTOCOL, is_inverted, key_for};
 use catalog::objects::{Index, IndexState, Table};
 use catalog::rebalance::planning::require_protocol;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
-use query::inverted::{POSITIONS_PROTOCOL, is_inverted, key_for};
 
 /// The index as it is built now, if it can be inverted or has graphs. A worker of an earlier
 /// release would not maintain the entries.

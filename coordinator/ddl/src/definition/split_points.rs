@@ -1,5 +1,6 @@
 //! The lower bounds of the initial partitions of a relation, and the options that determine them.
 
+use batch::row_expression::RowExpression;
 use bytes::Bytes;
 use catalog::objects::Column;
 use catalog::state::CatalogState;
@@ -8,7 +9,6 @@ use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
 use partition::hash::{HASH_VALUES, hash_split_points};
 use partition::key::KeySchema;
-use query::row_expression::RowExpression;
 use schema::privileges::check_expression;
 use syntax::ast::Expr;
 

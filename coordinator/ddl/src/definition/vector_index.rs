@@ -1,12 +1,12 @@
 //! The checks of `hnsw` and `ivfflat` indexes, with pgvector's limits.
 
+use batch::vector_index::{PARAMETERS, VectorIndex};
 use catalog::objects::{Index, Table};
 use common::error::Report;
-use common::floats::vectors::VectorKind;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use common::user_types::extensions::Extensions;
-use query::vector_index::{PARAMETERS, VectorIndex};
+use common::vectors::VectorKind;
 use schema::built_in::operator_classes;
 
 fn invalid(message: impl Into<String>) -> Report {

@@ -138,7 +138,7 @@ fn drop_one(
 }
 
 /// The tables that lose partitions and stay: a snapshot from before has the partitions' rows in
-/// them ([`query::access::table_tree`]).
+/// them ([`batch::access::table_tree`]).
 fn partitioned_tables(state: &CatalogState, gone: &[Oid]) -> Result<Vec<Change>, Report> {
     let of_partition = |oid: &Oid| {
         state.table(*oid).filter(|table| table.partition_bound.is_some())?.parents.first().copied()

@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use batch::inverted::is_inverted;
 use binder::Binder;
 use binder::schema::CatalogView;
 use catalog::format_14::Defined;
@@ -25,7 +26,6 @@ use common::user_types::{UserType, UserTypeKind};
 use compiler::NamedColumn;
 use executor::session::SessionState;
 use functions::context::{ParameterTypes, SessionSettings};
-use query::inverted::is_inverted;
 use schema::rules::{change_of, uses_of};
 use schema::schema_view::{SchemaView, query_info};
 use syntax::ast::Expr;

@@ -1,5 +1,6 @@
 //! Index expressions and predicates: their conversion to the form in the catalog.
 
+use batch::stored_expression;
 use binder::definitions::{columns_of, rename_column, to_store};
 use binder::expr::collation::named_collation;
 use catalog::format_14::Defined;
@@ -12,7 +13,6 @@ use common::types::SqlType;
 use compiler::IndexPart;
 use functions::context::SessionSettings;
 use functions::routines::{has_call, is_immutable};
-use query::stored_expression;
 use schema::built_in::operator_classes;
 use syntax::ast::{Expr, IndexElement, Kind, ObjectName};
 

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use batch::stored_expression::may_refuse_rows;
 use bytes::Bytes;
 use catalog::objects::{Index, Partition, Table};
 use catalog::state::CatalogState;
@@ -12,7 +13,6 @@ use common::ids::Timestamp;
 use executor::routine_calls::answering;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
-use query::stored_expression::may_refuse_rows;
 use rpc::worker_api::{Precondition, RangeRequest, RangeResponse, ReadAt};
 use schema::sync_index::SyncIndex;
 use schema::target_table::TargetTable;
@@ -54,7 +54,7 @@ impl<'a> RowBatches<'a> {
             let request = RangeRequest {
                 context: session.reading(self.version, ReadAt::Newest).at_group(partition.group),
                 relation: self.source.relation,
-                partition: query::access::paths::partition_ref(partition),
+                partition: batch::access::paths::partition_ref(partition),
                 lo: self.at.1.take().unwrap_or(range.lo),
                 hi: range.hi,
                 reverse: false,

@@ -2,7 +2,7 @@
 //!
 //! A table that inherits has the columns and CHECK constraints of its parents as its own;
 //! [`Inheritance`] says of each how many parents have it. What its parents' names mean to a query
-//! is in [`query::access::table_tree`], what a change of a parent does to it in
+//! is in [`batch::access::table_tree`], what a change of a parent does to it in
 //! [`crate::table::alter_table`].
 
 use std::sync::Arc;

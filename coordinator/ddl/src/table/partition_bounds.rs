@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use catalog::objects::Table;
 use catalog::objects::declarative_partitions::{
     KeyPart, LocaleOrder, PartitionBound, PartitionKey, PartitionStrategy, RangeEnd,
@@ -16,7 +17,6 @@ use common::types::{Scalar, SqlType};
 use executor::inner_queries::{has_row, is_present, literal};
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
-use query::row_expression::RowExpression;
 use schema::partition_routing::ends;
 use schema::privileges::check_expression;
 use syntax::ast::{Expr, ObjectName, Source};

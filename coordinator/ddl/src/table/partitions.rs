@@ -403,7 +403,7 @@ pub(super) async fn detach(
         table.partition_bound = None;
         table.hints.count_unnoted_change();
         // A snapshot from before has the partition's rows in the table
-        // ([`query::access::table_tree`]).
+        // ([`batch::access::table_tree`]).
         Ok(vec![Change::PutPartitionMap(with_next_epochs(&context.state, &parent)?)])
     })
     .await?;

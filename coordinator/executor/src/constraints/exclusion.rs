@@ -10,6 +10,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use batch::inverted::{is_inverted, searched_columns};
+use batch::stored_expression::IndexedValues;
 use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, IndexColumn, Table, UniqueConstraint};
 use catalog::state::CatalogState;
@@ -21,8 +23,6 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use partition::hash::hash_of;
 use partition::key::{KeyColumn, KeySchema};
-use query::inverted::{is_inverted, searched_columns};
-use query::stored_expression::IndexedValues;
 use rpc::worker_api::LockMode;
 use schema::isolation::concurrent_change;
 use schema::names::collation_name;

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use batch::stored_expression::IndexedValues;
 use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, IndexScope, Table, UniqueConstraint};
 use catalog::state::CatalogState;
@@ -12,7 +13,6 @@ use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use query::stored_expression::IndexedValues;
 use rpc::worker_api::{LockMode, LockWait};
 use schema::names;
 use schema::sync_index::{SyncIndex, table_key};

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use catalog::objects::View;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -14,7 +15,6 @@ use functions::context::{CatalogLookup, SessionSettings};
 use functions::domains::Guard;
 use functions::evaluation::call_order::RowCalls;
 use functions::routines::has_call;
-use query::row_expression::RowExpression;
 use schema::privileges::{check_expression, refused_in_tables};
 use schema::target_table::{TargetTable, check_domain, guard};
 use schema::target_tree::Member;

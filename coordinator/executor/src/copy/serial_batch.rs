@@ -1,9 +1,9 @@
 //! Rows of a COPY that wait for their volatile defaults. These are computed for many rows at once,
 //! because each request for a sequence's values may be a call to another node.
 
+use batch::row_expression::RowExpression;
 use common::datum::Datum;
 use common::error::Report;
-use query::row_expression::RowExpression;
 
 const ROWS_MAX: usize = 1_024;
 const BYTES_MAX: usize = 1 << 20;

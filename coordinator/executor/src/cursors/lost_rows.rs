@@ -5,12 +5,12 @@
 //! gone, so the statement fails unless the row was certainly deleted. A change after the
 //! statement's snapshot makes the statement, and so this check, run again.
 
+use batch::replacement;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{GroupId, Timestamp};
 use common::sqlstate::SqlState;
 use compiler::bound::BoundStatement;
-use query::replacement;
 use rpc::worker_api::{FoundRow, GetRequest, PartitionRef, RangeRequest, ReadAt, ReadContext};
 use schema::target_table::TargetTable;
 

@@ -8,14 +8,14 @@ use std::sync::{Arc, Weak};
 
 use arrow::array::RecordBatch;
 use arrow::compute::concat_batches;
+use batch::memory::batch_sizes::total_bytes;
+use batch::memory::{Spool, batch_bytes};
 use catalog::objects::routines::Volatility;
 use common::datum::Datum;
 use common::error::Report;
 use compiler::bound::BoundStatement;
 use futures::StreamExt;
 use parking_lot::Mutex;
-use query::memory::batch_sizes::total_bytes;
-use query::memory::{Spool, batch_bytes};
 
 use crate::execute::attempt::HeldSnapshot;
 use crate::prepared::Prepared;
@@ -109,7 +109,7 @@ impl PacedRows {
             }
             if let Some(first) = batches.first() {
                 let all = concat_batches(&first.schema(), &batches);
-                spool.push(all.map_err(|error| query::errors::report(&error.into()))?)?;
+                spool.push(all.map_err(|error| batch::errors::report(&error.into()))?)?;
             }
         }
         Ok(spool)

@@ -4,10 +4,10 @@
 use std::collections::VecDeque;
 
 use arrow::array::RecordBatch;
+use batch::memory::batch_sizes::{compacted, total_bytes};
+use batch::memory::{Extent, Reservation, SpillFile};
 use common::error::Report;
 use common::sqlstate::SqlState;
-use query::memory::batch_sizes::{compacted, total_bytes};
-use query::memory::{Extent, Reservation, SpillFile};
 
 use super::scroll::Scroll;
 
@@ -82,7 +82,7 @@ impl KeptBatches {
         scroll: Scroll,
         at: u64,
     ) -> Result<(), Report> {
-        let batch = compacted(batch).map_err(|e| query::errors::report(&e))?;
+        let batch = compacted(batch).map_err(|e| batch::errors::report(&e))?;
         let (rows, bytes) = (batch.num_rows() as u64, total_bytes(&batch));
         self.batches.push_back(KeptBatch {
             first: self.arrived + 1,

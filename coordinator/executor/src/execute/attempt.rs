@@ -12,7 +12,7 @@ use common::error::Report;
 use common::ids::CatalogVersion;
 use compiler::bound::BoundStatement;
 use parking_lot::Mutex;
-use row_plan::StatementRows;
+use planner::StatementRows;
 use rpc::worker_api::{ReadAt, Reading, ReadingTransaction};
 use schema::isolation::concurrent_change;
 use txn::snapshots::Snapshot;

@@ -6,7 +6,7 @@ use std::vec::IntoIter;
 
 use common::types::Scalar;
 use compiler::bound::ExplainFormat;
-use row_plan::Costs;
+use planner::Costs;
 use types::json::quote;
 
 /// The indentation of each level of operators.

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use batch::context::StatementContext;
 use common::ids::{GroupId, Oid, Timestamp};
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
-use query::context::StatementContext;
 use rpc::calls::{ByValue, Caller, Fragments, WorkerCall, WorkerReply};
 use rpc::directory::WorkerDirectory;
 use rpc::hedging::Budget;

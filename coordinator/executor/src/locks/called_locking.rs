@@ -64,7 +64,7 @@ pub(crate) async fn call(
         *plan = plan
             .with_rows(&statement.parts)
             .substituted(&value)
-            .map_err(|e| query::errors::report(&e))?;
+            .map_err(|e| batch::errors::report(&e))?;
     }
     let prepared = Arc::new(statement.prepared.without_plans());
     let mut rows = Vec::new();

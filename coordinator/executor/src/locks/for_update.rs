@@ -17,6 +17,9 @@ use std::sync::Arc;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Field};
+use batch::memory::batch_sizes::total_bytes;
+use batch::memory::{Reservation, Spool};
+use batch::row_expression::RowExpression;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -30,9 +33,6 @@ use datafusion::logical_expr::expr::Placeholder;
 use logical::relation::{Query, Relation};
 use logical::slots::slot_of;
 use logical::{GivenRows, LogicalQuery};
-use query::memory::batch_sizes::total_bytes;
-use query::memory::{Reservation, Spool};
-use query::row_expression::RowExpression;
 use rpc::worker_api::{LockMode, LockWait, LockedRow, WaitLimit};
 use schema::isolation::concurrent_change;
 use schema::target_tree::TargetTree;
@@ -193,7 +193,7 @@ fn as_result(prepared: &Prepared, batches: Vec<RecordBatch>) -> Result<Statement
     let (shown, mut rows): (Vec<usize>, _) =
         ((0..prepared.columns().len()).collect(), Spool::default());
     for batch in batches.into_iter().filter(|batch| batch.num_rows() > 0) {
-        rows.push(batch.project(&shown).map_err(|error| query::errors::report(&error.into()))?)?;
+        rows.push(batch.project(&shown).map_err(|error| batch::errors::report(&error.into()))?)?;
     }
     Ok(StatementResult::Rows {
         columns: Arc::clone(prepared.columns()),

@@ -7,11 +7,11 @@
 
 use std::sync::Arc;
 
+use batch::stored_expression::entry_key;
 use bytes::Bytes;
 use catalog::objects::{Index, IndexScope, IndexState};
 use common::datum::Datum;
 use common::error::Report;
-use query::stored_expression::entry_key;
 use rpc::worker_api::{LockMode, LockWait};
 use schema::schema_view::SchemaView;
 use schema::target_table::TargetTable;

@@ -7,11 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use batch::memory::Reservation;
+use batch::memory::batch_sizes::RequestSize;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId};
-use query::memory::Reservation;
-use query::memory::batch_sizes::RequestSize;
 use rpc::worker_api::{
     FoundRow, LockMode, LockRequest, LockWait, LockedRow, PartitionRef, WaitLimit,
 };

@@ -6,6 +6,9 @@
 
 use std::sync::OnceLock;
 
+use batch::optimizer::short_circuit;
+use batch::row_program::RowProgram;
+use batch::stored_expression::ROW;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::row::encode_row;
@@ -14,9 +17,6 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::Expr;
-use query::optimizer::short_circuit;
-use query::row_program::RowProgram;
-use query::stored_expression::ROW;
 use schema::target_table::TargetTable;
 
 use crate::point::expression::{ExecutionContext, PointExpression};

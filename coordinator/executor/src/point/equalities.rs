@@ -6,7 +6,7 @@ use common::types::{Scalar, SqlType};
 use compiler::bound::BoundStatement;
 use datafusion::logical_expr::utils::split_conjunction;
 use logical::relation::{Item, Query, Relation, TableItem};
-use row_plan::SingleTable;
+use planner::SingleTable;
 
 use crate::point::key::ColumnValue;
 use crate::point::planner::Planner;

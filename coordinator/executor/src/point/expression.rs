@@ -3,14 +3,14 @@
 
 use std::sync::{Arc, OnceLock};
 
+use batch::row_expression::reads_catalog;
+use batch::row_expression::{RowExpression, execution_props};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::logical_expr::{Expr, Volatility};
 use functions::context::{CatalogLookup, SessionSettings};
-use query::row_expression::reads_catalog;
-use query::row_expression::{RowExpression, execution_props};
 use schema::schema_view::SchemaView;
 
 use crate::session::SessionState;

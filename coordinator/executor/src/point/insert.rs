@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -12,7 +13,6 @@ use compiler::bound::{BoundInsert, FirstRow};
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
-use query::row_expression::RowExpression;
 use rpc::worker_api::{LockMode, WaitLimit};
 use schema::privileges;
 use schema::target_table::TargetTable;
@@ -99,7 +99,7 @@ impl Planner<'_> {
                 TreeNodeRecursion::Jump,
             ))
         });
-        let replaced = replaced.map_err(|e| query::errors::report(&e))?.data;
+        let replaced = replaced.map_err(|e| batch::errors::report(&e))?.data;
         let ([sequence], true) = (sequences.as_slice(), is_immutable(&replaced)) else {
             return Ok(None);
         };

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -10,7 +11,6 @@ use common::ids::Timestamp;
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
-use query::row_expression::RowExpression;
 use rpc::worker_api::{FoundRow, GetRequest};
 use schema::foreign_keys::as_integer;
 use schema::isolation::concurrent_change;

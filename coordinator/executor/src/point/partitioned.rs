@@ -8,6 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -15,7 +16,6 @@ use compiler::bound::{Bound, BoundReturning, BoundStatement};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction;
 use parking_lot::Mutex;
-use query::row_expression::RowExpression;
 use schema::partition_routing::PartitionRouter;
 
 use crate::point::PointPlan;

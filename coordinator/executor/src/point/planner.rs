@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use common::error::Report;
 use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use compiler::bound::BoundReturning;
 use datafusion::logical_expr::Expr;
 use functions::context::SessionSettings;
-use query::row_expression::RowExpression;
 use schema::schema_view::SchemaView;
 use schema::target_table::TargetTable;
 
@@ -53,8 +53,8 @@ impl Planner<'_> {
         condition: &Expr,
         target: &TargetTable,
     ) -> Result<Option<RowExpression>, Report> {
-        let guarded = query::optimizer::short_circuit::condition(condition.clone())
-            .map_err(|e| query::errors::report(&e))?;
+        let guarded = batch::optimizer::short_circuit::condition(condition.clone())
+            .map_err(|e| batch::errors::report(&e))?;
         self.compile(&guarded, &target.visible_types(), Scalar::Bool.into())
     }
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
-use query::row_expression::RowExpression;
-use row_plan::StoredColumns;
+use planner::StoredColumns;
 use schema::target_table::TargetTable;
 
 use crate::point::key::PointKey;

@@ -7,7 +7,7 @@ use datafusion::logical_expr::Expr;
 use functions::effects::{has_part, is_required_row};
 use logical::LogicalQuery;
 use logical::relation::Query;
-use row_plan::SingleTable;
+use planner::SingleTable;
 
 use crate::locks::for_update::is_scan_of;
 use crate::point::subqueries::SubqueryValues;

@@ -20,7 +20,7 @@ use logical::nested::references;
 use logical::relation::{Query, Relation};
 use logical::slots::slot_of;
 use logical::substitution::Substitution;
-use row_plan::SingleTable;
+use planner::SingleTable;
 
 use crate::prepared::Prepared;
 use crate::read::select::run_anew;

@@ -1,4 +1,4 @@
-//! One execution of a bound plan: chooses its plan ([`row_plan`]), and runs it.
+//! One execution of a bound plan: chooses its plan ([`planner`]), and runs it.
 
 pub(crate) mod paced;
 
@@ -7,6 +7,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arrow::datatypes::SchemaRef;
+use batch::context::{Reader, StatementContext};
+use batch::memory::Spool;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
@@ -14,9 +16,7 @@ use compiler::bound::{BoundStatement, WRITTEN_ROWS};
 use futures::{StreamExt, stream};
 use logical::LogicalQuery;
 use parking_lot::Mutex;
-use query::context::{Reader, StatementContext};
-use query::memory::Spool;
-use row_plan::{
+use planner::{
     Arguments, Chosen, Execution, Guess, Options, Output, Plan, Plans, Running, Stop, Surroundings,
 };
 use rpc::worker_api::{ReadAt, Reading};

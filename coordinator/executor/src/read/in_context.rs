@@ -4,6 +4,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use batch::context::{JoinSettings, StatementContext};
+use batch::planner::{Planner, has_keyed_join};
+use batch::row_expression::execution_props;
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -13,10 +16,7 @@ use datafusion::logical_expr::LogicalPlan;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use logical::LogicalQuery;
-use query::context::{JoinSettings, StatementContext};
-use query::planner::{Planner, has_keyed_join};
-use query::row_expression::execution_props;
-use row_plan::{Arguments, BatchExecutor, Execution, Plan, Running, Started, StatementRows, Stop};
+use planner::{Arguments, BatchExecutor, Execution, Plan, Running, Started, StatementRows, Stop};
 use txn::coordinator::Coordinator;
 use types::format_settings::TimeZone;
 

@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use batch::context::StatementContext;
+use batch::memory::{Reservation, batch_bytes};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::SqlType;
@@ -12,8 +14,6 @@ use compiler::bound::WRITTEN_ROWS;
 use functions::sizes::row_bytes;
 use futures::StreamExt;
 use logical::{GivenRows, LogicalQuery};
-use query::context::StatementContext;
-use query::memory::{Reservation, batch_bytes};
 
 use crate::prepared::Prepared;
 use crate::read::select::{run_plan, run_source};

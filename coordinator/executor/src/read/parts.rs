@@ -104,7 +104,7 @@ impl Part {
             Self::Batch(batch) => {
                 filter_record_batch(&batch.slice(start, keep.len()), &keep.into())
                     .map(Self::Batch)
-                    .map_err(|error| query::errors::report(&error.into()))
+                    .map_err(|error| batch::errors::report(&error.into()))
             }
             Self::Values(rows) => {
                 let kept = rows[start..].iter().zip(keep).filter(|(_, is_kept)| *is_kept);

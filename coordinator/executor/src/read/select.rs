@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use batch::context::StatementContext;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::CatalogVersion;
@@ -10,7 +11,6 @@ use common::types::{Scalar, SqlType};
 use compiler::bound::BoundQuery;
 use datafusion::logical_expr::Expr;
 use logical::LogicalQuery;
-use query::context::StatementContext;
 use rpc::worker_api::{ReadAt, Reading};
 use schema::schema_view::SchemaView;
 use txn::snapshots::Snapshot;

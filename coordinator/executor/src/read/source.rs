@@ -9,9 +9,9 @@
 //! values would be lost with it, so a statement that has taken some never gathers.
 
 use arrow::compute::concat_batches;
+use batch::memory::batch_bytes;
+use batch::memory::batch_sizes::total_bytes;
 use common::error::Report;
-use query::memory::batch_bytes;
-use query::memory::batch_sizes::total_bytes;
 
 use crate::execute::attempt;
 use crate::read::by_rows::paced::PacedRun;
@@ -86,7 +86,7 @@ impl Paced {
             bytes += total_bytes(&batch);
             batches.push(batch);
         }
-        let all = concat_batches(&schema, &batches).map_err(|it| query::errors::report(&it.into()));
+        let all = concat_batches(&schema, &batches).map_err(|it| batch::errors::report(&it.into()));
         Ok(Some(Part::Batch(all?)))
     }
 }

@@ -2,13 +2,13 @@
 //! batches that may spill when they are many.
 
 use arrow::record_batch::{RecordBatch, RecordBatchOptions};
+use batch::memory::{Spool, batch_bytes};
 use common::columns::array_from;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::SqlType;
 use compiler::given_rows::schema_of;
 use functions::sizes::row_bytes;
-use query::memory::{Spool, batch_bytes};
 
 use super::Rows;
 

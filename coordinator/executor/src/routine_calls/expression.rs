@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use batch::row_expression::{RowExpression, execution_props, is_volatile};
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
@@ -17,7 +18,6 @@ use functions::evaluation::live_settings;
 use functions::routines::{Invocation, as_call, has_call};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use query::row_expression::{RowExpression, execution_props, is_volatile};
 use schema::schema_view::SchemaView;
 
 use crate::session::SessionState;
@@ -246,7 +246,7 @@ impl Expression {
             is_conditional |= chooses && has_call(&part);
             Ok(Transformed::no(part))
         });
-        let replaced = replaced.map_err(|error| query::errors::report(&error))?.data;
+        let replaced = replaced.map_err(|error| batch::errors::report(&error))?.data;
         if is_conditional {
             return Ok(None);
         }

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::IdMap;
 use common::sqlstate::SqlState;
 use functions::resolve;
 use parking_lot::Mutex;
-use query::row_expression::RowExpression;
 use schema::privileges::check_calls;
 use schema::target_table::check_parameters;
 use syntax::clause::execute::Execute;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use batch::row_expression::execution_props;
 use common::error::Report;
 use common::ids::Oid;
 use datafusion::config::ConfigOptions;
 use functions::context::SessionSettings;
-use query::row_expression::execution_props;
 use schema::isolation::Modes;
 use schema::privileges::refused_call;
 use schema::schema_view::SchemaView;
@@ -76,7 +76,7 @@ impl SessionState {
         settings
     }
 
-    /// What functions find that [read only the clock](query::row_expression::reads_catalog) and the
+    /// What functions find that [read only the clock](batch::row_expression::reads_catalog) and the
     /// settings. The options are large, so the session uses one set of them again and again.
     pub(crate) fn clock_options(&self, view: &SchemaView) -> Arc<ConfigOptions> {
         let basis = Basis {

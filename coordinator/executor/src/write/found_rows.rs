@@ -14,6 +14,7 @@ use std::vec::IntoIter;
 
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
+use batch::memory::{Extent, Reservation, SpillFile, Spool};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -21,7 +22,6 @@ use common::ids::{Oid, Timestamp};
 use common::types::SqlType;
 use compiler::bound::ROW_IDENTITY;
 use functions::sizes::row_bytes;
-use query::memory::{Extent, Reservation, SpillFile, Spool};
 use rpc::worker_api::{LockMode, LockedRow};
 use schema::target_tree::{Member, TargetTree};
 
@@ -99,7 +99,7 @@ pub(crate) fn selected(
     let kept = batch
         .project(&columns.collect::<Vec<_>>())
         .and_then(|batch| filter_record_batch(&batch, &BooleanArray::from(keep)));
-    kept.map_err(|error| query::errors::report(&error.into()))
+    kept.map_err(|error| batch::errors::report(&error.into()))
 }
 
 impl FoundRows {

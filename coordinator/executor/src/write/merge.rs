@@ -1,6 +1,7 @@
 //! What MERGE does with the rows of its plan ([`BoundMerge`]).
 
 use arrow::array::RecordBatch;
+use batch::memory::Spool;
 use common::columns;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -8,7 +9,6 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{BoundMerge, MergeAction, ROW_IDENTITY, RowCheckKind};
-use query::memory::Spool;
 use rpc::worker_api::LockMode;
 use schema::target_tree::TargetTree;
 

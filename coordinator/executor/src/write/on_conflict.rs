@@ -14,6 +14,7 @@ mod do_update;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
+use batch::memory::{Reservation, batch_bytes};
 use bytes::Bytes;
 use catalog::objects::UniqueConstraint;
 use common::datum::Datum;
@@ -23,7 +24,6 @@ use common::sqlstate::SqlState;
 use compiler::bound::{ConflictAction, OnConflict, RowCheckKind};
 use functions::sizes::row_bytes;
 use logical::LogicalQuery;
-use query::memory::{Reservation, batch_bytes};
 use rpc::worker_api::{FoundRow, LockMode, LockWait};
 use schema::isolation::concurrent_change;
 use schema::target_table::TargetTable;

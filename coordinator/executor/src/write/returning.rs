@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use batch::memory::batch_bytes;
+use batch::row_expression::RowExpression;
 use catalog::objects::routines::Volatility;
 use common::datum::Datum;
 use common::error::Report;
@@ -12,8 +14,6 @@ use functions::context::{CatalogLookup, SessionSettings};
 use functions::routines::as_call;
 use functions::sizes::row_bytes;
 use logical::LogicalQuery;
-use query::memory::batch_bytes;
-use query::row_expression::RowExpression;
 use schema::schema_view::SchemaView;
 
 use crate::read::local_rows::PlanInputs;

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use catalog::objects::routines::Volatility;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
@@ -15,7 +16,6 @@ use datafusion::logical_expr::Expr;
 use functions::effects::{has_subquery, waits};
 use functions::routines::as_call;
 use parking_lot::Mutex;
-use query::row_expression::RowExpression;
 use schema::target_tree::Member;
 
 use crate::read::local_rows::PlanInputs;

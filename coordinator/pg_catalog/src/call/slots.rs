@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use batch::memory::Reservation;
 use bytes::Bytes;
 use changes::decoding::{Decoding, Step};
 use changes::output::{Message, Options};
@@ -11,7 +12,6 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::RelationId;
 use common::sqlstate::SqlState;
-use query::memory::Reservation;
 use schema::notes::Note;
 use schema::write_set::WriteSet;
 use txn::coordinator::Coordinator;

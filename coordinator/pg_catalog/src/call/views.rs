@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use batch::system::SystemRows;
 use catalog::objects::privileges::{ObjectClass, Privileges};
 use common::columns::cell;
 use common::composites::encode_record;
@@ -10,7 +11,6 @@ use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::types::Scalar;
 use functions::{StatisticsColumn, ViewFunction, statistics_columns, view_function};
-use query::system::SystemRows;
 use schema::built_in::definitions::{self, SystemRelation};
 use schema::privileges::{allowed, denied};
 

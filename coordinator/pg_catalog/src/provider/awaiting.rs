@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
+use batch::context::StatementContext;
+use batch::system::Sought;
 use bytes::Bytes;
 use catalog::objects::Table;
 use common::ids::Oid;
 use futures::future::join_all;
-use query::context::StatementContext;
-use query::system::Sought;
 use rpc::reads::{ReadOrder, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
 use rpc::worker_api::PartitionRef;
 use schema::built_in::definitions::SystemRelation;

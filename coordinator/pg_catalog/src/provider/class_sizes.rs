@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use arrow::array::{AsArray, Float32Array, Int32Array, RecordBatch};
 use arrow::datatypes::UInt32Type;
+use batch::system::SystemRows;
 use catalog::objects::Table;
 use catalog::state::CatalogState;
 use common::ids::Oid;
 use datafusion::error::Result;
-use query::system::SystemRows;
 use schema::built_in::definitions::SystemRelation;
 use schema::built_in::objects::{self, Listed};
 

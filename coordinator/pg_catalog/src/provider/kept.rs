@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use batch::system::SystemRows;
 use functions::context::SessionSettings;
 use parking_lot::Mutex;
-use query::system::SystemRows;
 use schema::built_in::definitions::SystemRelation;
 use types::format_settings::FormatSettings;
 

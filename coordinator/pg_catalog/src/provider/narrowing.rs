@@ -1,10 +1,10 @@
 //! A statement that asks about a few relations gets only their rows computed. Kept rows do not help
 //! a migration, which changes the catalog between its questions.
 
+use batch::system::{Sought, oid_of};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::Oid;
-use query::system::{Sought, oid_of};
 use schema::built_in::definitions::SystemRelation;
 use schema::built_in::{objects, pg_type};
 

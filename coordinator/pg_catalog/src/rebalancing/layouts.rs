@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch::statistics::Urgency;
 use catalog::objects::rebalancing::{Action, Plan, PlanState};
 use catalog::rebalance::planning::Draft;
 use catalog::state::CatalogState;
@@ -12,7 +13,6 @@ use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
 use layout::Evidence;
-use query::statistics::Urgency;
 use rpc::statistics::StatisticsCall;
 use txn::coordinator::Coordinator;
 

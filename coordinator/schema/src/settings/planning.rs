@@ -1,7 +1,7 @@
 //! The settings that choose among plans. None of them changes an answer, unless that comes from a
 //! vector index.
 
-use query::context::JoinSettings;
+use batch::context::JoinSettings;
 
 /// `partita.executor`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,5 +1,6 @@
 //! Unique violation errors for writes that a worker refused as duplicates.
 
+use batch::stored_expression::IndexedValues;
 use catalog::objects::{Enforcement, Index, IndexColumn, IndexScope};
 use catalog::state::CatalogState;
 use catalog::state::pending::own_name;
@@ -8,7 +9,6 @@ use common::error::{Report, ShownKey, Violation};
 use common::row::decode_row;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use query::stored_expression::IndexedValues;
 use types::format_settings::FormatSettings;
 
 use crate::sync_index;

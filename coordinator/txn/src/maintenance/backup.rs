@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch::access::paths::partition_ref;
 use bytes::Bytes;
 use catalog::backup::tenancy::Tenancy;
 use catalog::backup::{self, Call, Reply, Request};
@@ -11,7 +12,6 @@ use catalog::objects::PartitionMap;
 use common::error::Report;
 use common::ids::RelationId;
 use common::sqlstate::SqlState;
-use query::access::paths::partition_ref;
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest, Versions};
 use rpc::worker_api::{LockWait, Precondition};
 use schema::write_set::{Destination, WriteSet};

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch::access::paths::partition_ref;
+use batch::inverted::is_inverted;
 use catalog::objects::{Damage, Index, IndexState};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
-use query::access::paths::partition_ref;
-use query::inverted::is_inverted;
 use rpc::beat::beat;
 use rpc::maintenance_api::{IndexFault, MaintenanceReply, MaintenanceRequest, VerifyRequest};
 use tokio::time::Instant;

@@ -7,9 +7,9 @@
 
 use std::sync::Arc;
 
+use batch::read_log::ReadLog;
 use common::ids::{GroupId, PartitionId, RelationId};
 use partition::range::KeyRange;
-use query::read_log::ReadLog;
 use rpc::worker_api::PartitionRef;
 
 use super::Transaction;

@@ -7,12 +7,12 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
+use batch::memory::Reservation;
 use bytes::Bytes;
 use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::RelationId;
 use parking_lot::Mutex;
-use query::memory::Reservation;
 use rpc::worker_api::PartitionWrites;
 use schema::target_tree::TargetTree;
 

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use batch::access::paths::partition_ref;
 use catalog::state::CatalogState;
 use common::ids::Timestamp;
-use query::access::paths::partition_ref;
 use rpc::locks::LockWait;
 use rpc::worker_api::{PartitionWrites, WriteOutcome};
 use storage::{Change, Frame, Record};

@@ -7,9 +7,9 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 
+use batch::memory::{Reservation, batch_bytes};
 use bytes::{Buf, BufMut, Bytes};
 use common::ids::{PartitionId, Timestamp};
-use query::memory::{Reservation, batch_bytes};
 use tokio::task::JoinHandle;
 
 use crate::error::{Result, WorkerError};

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::SchemaRef;
+use batch::scan::{ScanColumn, ScanSpec};
 use common::error::Report;
 use common::ids::Timestamp;
 use common::row::encode_row;
-use query::scan::{ScanColumn, ScanSpec};
 use storage::{RowColumn, RowColumns, RowLayout};
 
 use crate::error::Result;

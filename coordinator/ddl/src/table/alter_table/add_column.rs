@@ -2,13 +2,13 @@
 
 use std::collections::VecDeque;
 
+use batch::row_expression::RowExpression;
 use catalog::objects::{Column, Generated, Inheritance, Table};
 use catalog::state::changes::Change;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use query::row_expression::RowExpression;
 use schema::privileges::{check_calls, check_expression};
 use schema::target_table::{check_domain, guard};
 use syntax::ast::{Expr, Literal};

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch::access::paths::partition_ref;
 use bytes::Bytes;
 use catalog::objects::Table;
 use common::error::Report;
@@ -16,7 +17,6 @@ use executor::locks::lock_rows::try_lock_keys;
 use executor::routine_calls::answering;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
-use query::access::paths::partition_ref;
 use rpc::worker_api::{LockMode, LockWait, LockedRow, RangeRequest, ReadAt, WaitLimit};
 use schema::target_table::TargetTable;
 use schema::write_set::WriteSet;

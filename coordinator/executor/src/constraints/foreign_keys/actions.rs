@@ -7,6 +7,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use batch::row_expression::RowExpression;
 use binder::schema::{AccessKind, CatalogView};
 use bytes::Bytes;
 use catalog::objects::{ReferentialAction, Table};
@@ -14,7 +15,6 @@ use catalog::state::CatalogState;
 use common::datum::{Datum, are_identical};
 use common::error::{Report, SqlError};
 use compiler::accesses::Accesses;
-use query::row_expression::RowExpression;
 use rpc::worker_api::{FoundRow, LockMode};
 use schema::counterparts::Counterparts;
 use schema::foreign_keys::CompiledKey;

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt64Type;
+use batch::context::StatementContext;
+use batch::freshness::IndexFreshness;
 use binder::expr::type_name;
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
@@ -17,8 +19,6 @@ use common::ids::Timestamp;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{BoundStatement, ROW_IDENTITY};
 use futures::StreamExt;
-use query::context::StatementContext;
-use query::freshness::IndexFreshness;
 use rpc::worker_api::{LockMode, ReadAt};
 use schema::foreign_keys::{CompiledKey, Conversion, as_integer};
 use schema::isolation::concurrent_change;
@@ -149,7 +149,7 @@ pub(super) async fn find(
     let context = newest(session).await?;
     let at_once = if has_access(session, &target, key) { KEYS_BY_INDEX } else { KEYS_BY_SCAN };
     let (mut children, memory) =
-        (Vec::new(), query::memory::Reservation::new("the referencing rows"));
+        (Vec::new(), batch::memory::Reservation::new("the referencing rows"));
     let mut in_order: Vec<&RemovedParent> = gone.iter().collect();
     in_order.sort_by(|a, b| a.canonical.cmp(&b.canonical));
     for chunk in in_order.chunks(at_once) {

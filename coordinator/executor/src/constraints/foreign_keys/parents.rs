@@ -447,7 +447,7 @@ impl<'a> Lookup<'a> {
     }
 
     fn entry_key(&self, index: &Index, values: &[Datum]) -> Result<Bytes, Report> {
-        query::stored_expression::entry_key(&self.target.table, index, &self.ordered(values))
+        batch::stored_expression::entry_key(&self.target.table, index, &self.ordered(values))
     }
 
     fn encoded(

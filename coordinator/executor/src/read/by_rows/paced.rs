@@ -1,12 +1,12 @@
-//! An execution of a [paced](row_plan::Plan::is_paced) plan. It borrows the session only while it
+//! An execution of a [paced](planner::Plan::is_paced) plan. It borrows the session only while it
 //! computes its next rows, so that its caller can write those in between.
 
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
+use batch::context::StatementContext;
 use common::error::Report;
-use query::context::StatementContext;
-use row_plan::{Plan, Plans, Running, Stop, Surroundings};
+use planner::{Plan, Plans, Running, Stop, Surroundings};
 use telemetry::metrics::METRICS;
 use telemetry::tally;
 

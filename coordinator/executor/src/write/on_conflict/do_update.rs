@@ -1,11 +1,11 @@
 //! The SET list and the WHERE clause of ON CONFLICT DO UPDATE.
 
+use batch::row_expression::RowExpression;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
 use compiler::bound::ConflictAction;
 use logical::LogicalQuery;
-use query::row_expression::RowExpression;
 
 use super::Upsert;
 use crate::read::local_rows::PlanInputs;

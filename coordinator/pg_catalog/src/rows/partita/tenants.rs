@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch::statistics::{TableStatistics, Urgency};
 use catalog::objects::placements::Placement;
 use catalog::objects::{Partition, Table};
 use catalog::partition_value;
@@ -15,7 +16,6 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use partition::hash::HASH_PREFIX_LEN;
 use partition::key::KeySchema;
-use query::statistics::{TableStatistics, Urgency};
 use schema::privileges::may_see_keys;
 use txn::maintenance::load::Load;
 

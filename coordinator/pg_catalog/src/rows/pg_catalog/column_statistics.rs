@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use batch::statistics::{ColumnStatistics, Urgency};
 use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::{Column, Table};
 use common::datum::Datum;
@@ -10,7 +11,6 @@ use common::types::{Scalar, SqlType};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use partition::key::KeyColumn;
-use query::statistics::{ColumnStatistics, Urgency};
 use schema::privileges::{allowed, allowed_for_column, row_security};
 use tokio::time::Instant;
 use types::value::text_output::to_text;

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use batch::statistics::{AUTOANALYZE_ROWS, Urgency};
 use catalog::objects::privileges::Members;
 use catalog::objects::roles::READ_ALL_STATS;
 use catalog::objects::{Enforcement, Table};
@@ -11,7 +12,6 @@ use common::datum::Datum;
 use common::ids::Oid;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use query::statistics::{AUTOANALYZE_ROWS, Urgency};
 use rpc::statistics::{Analyses, StatementKey, StatementTotals, StatisticsCall};
 use schema::built_in::objects::{self, ListedIndex};
 use telemetry::tally::{Count, Use};

@@ -1,0 +1,110 @@
+//! Task spawning. All tasks start here, so that none runs unnamed and unseen.
+//!
+//! [`interrupt`] ends the long computations of a task, a [`Flag`] ends its waits, [`stack`] guards
+//! its recursion, `lanes` runs the tasks of clients, and `pacing` makes the most of a CPU quota.
+
+mod flag;
+pub mod interrupt;
+mod lanes;
+mod pacing;
+pub mod stack;
+
+use std::future::Future;
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Handle, RuntimeFlavor};
+use tokio::task::{JoinError, JoinHandle};
+use tracing::Instrument;
+
+pub use self::flag::Flag;
+pub use self::lanes::Lanes;
+use crate::simulation;
+
+/// Threads that a process's runtime may have besides its workers. Each long computation and each
+/// kernel that waits for another node occupies one.
+pub const BLOCKING_THREADS_MAX: usize = 10_000;
+/// A spare thread ends this soon. While it idles, the allocator keeps its pages, also those that
+/// other threads have freed.
+const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
+/// How long [`release_thread`] waits for another thread to take over.
+const RELEASE_WAIT: Duration = Duration::from_millis(2);
+
+/// The settings of a runtime that statements can run on; `name` is that of its threads.
+pub fn runtime(name: &str) -> Builder {
+    stack::configure_libraries();
+    let (mut builder, pacing) = (Builder::new_multi_thread(), pacing::Pacing::default());
+    builder
+        .on_thread_park(move || pacing.pause())
+        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        .thread_keep_alive(IDLE_THREAD_TIME)
+        .thread_name(name)
+        .thread_stack_size(stack::THREAD_BYTES);
+    builder
+}
+
+/// Starts `future` on the current runtime under a span of that name. Dropping the handle does not
+/// stop the task.
+#[allow(clippy::disallowed_methods, reason = "this is the spawner that everybody else uses")]
+pub fn spawn<F>(name: &'static str, future: F) -> JoinHandle<F::Output>
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    let future = future.instrument(tracing::debug_span!("task", name));
+    if !simulation::is_active() {
+        return tokio::spawn(future);
+    }
+    let node = simulation::current_node();
+    let task = tokio::spawn(simulation::in_node(node, future));
+    simulation::note_started(node, task.abort_handle());
+    task
+}
+
+/// Starts work that blocks, away from the runtime's threads. It is done whether or not anybody
+/// waits for it.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    if !simulation::is_active() {
+        return tokio::task::spawn_blocking(work);
+    }
+    spawn("blocking", async move {
+        simulation::blocking_time().await;
+        work()
+    })
+}
+
+/// Whether [`block_here`] can be called: on a runtime whose other tasks go on meanwhile.
+pub fn may_block_here() -> bool {
+    !simulation::is_active()
+        && Handle::try_current()
+            .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+}
+
+/// Does work that blocks on the task's own thread, whose other tasks move to another one: for short
+/// work that is waited for. The work may serve other sessions too, so the caller's statement cannot
+/// interrupt it.
+pub fn block_here<T>(work: impl FnOnce() -> T) -> T {
+    tokio::task::block_in_place(|| interrupt::uninterrupted(work))
+}
+
+/// Does work that blocks away from the runtime's threads, and waits for it.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    spawn_blocking(work).await
+}
+
+/// Moves the runtime's other tasks to another thread for the rest of the current poll.
+///
+/// `block_in_place` offers the worker's queue to another thread, and takes it back at its end only
+/// if none has accepted. A task at the end of that queue shows when one has. If an idle worker
+/// steals that task instead, this thread may keep the queue, but then the runtime is not starved.
+pub(crate) fn release_thread() {
+    if !may_block_here() {
+        return;
+    }
+    let (sender, receiver) = std::sync::mpsc::sync_channel::<()>(0);
+    lanes::current().unwrap_or_else(Handle::current).spawn(async move { drop(sender) });
+    let _taken_over_or_not = block_here(|| receiver.recv_timeout(RELEASE_WAIT));
+}

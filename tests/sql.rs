@@ -1,0 +1,7 @@
+//! What statements return and cost: comparisons with PostgreSQL, scans, memory and interruption.
+
+mod column_scans;
+mod differential;
+mod interrupts;
+mod memory;
+mod migrations;
