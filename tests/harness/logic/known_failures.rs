@@ -30,7 +30,7 @@ impl KnownFailures {
                 panic!("{LIST}: not four fields: {line}")
             };
             assert!(
-                directory.join("slt").join(name).exists(),
+                directory.join("sql/slt").join(name).exists(),
                 "{LIST} names {name}, which does not exist"
             );
             for word in contexts.split(' ').filter(|_| name == file) {
