@@ -3,7 +3,6 @@
 //!
 //! - [`arguments`]: the command line. [`config`]: what it, the environment, a file and the defaults
 //!   come to. [`default_memory`]: the default budget.
-//! - [`crowding`]: how many of the runtime's threads work on a busy machine.
 //! - [`data_directory`]: whose directory this is, and that no other process has it.
 //! - [`check`]: verifies a stopped node's directory. [`recover`]: recovers one from the loss of a
 //!   majority. [`completions`]: completion scripts for shells.
@@ -20,7 +19,6 @@ mod arguments;
 mod check;
 mod completions;
 mod config;
-mod crowding;
 mod data_directory;
 mod default_memory;
 mod demo;
@@ -35,7 +33,6 @@ mod signals;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use clap::Parser;
 // Linking it is all that it takes to replace `malloc`.
@@ -46,7 +43,6 @@ use tracing_subscriber::EnvFilter;
 
 use crate::arguments::{Arguments, LogFormat};
 use crate::config::{Config, Settings};
-use crate::crowding::Crowding;
 use crate::error::ServerError;
 
 fn main() -> ExitCode {
@@ -68,11 +64,7 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
     let config = Config::load(arguments)?;
     start_log(&config.log, config.log_format)?;
     prepare_process();
-    let (mut builder, crowding) = (common::tasks::runtime("partita"), Arc::<Crowding>::default());
-    // The clients of one process have lanes, which wake no other thread.
-    if matches!(config.settings, Settings::Host(_) | Settings::Coordinator(_)) {
-        builder.on_thread_unpark(move || crowding.note_wake());
-    }
+    let mut builder = common::tasks::runtime("partita");
     let runtime = builder.enable_all().build().map_err(ServerError::Runtime)?;
     let stop = tokio_util::sync::CancellationToken::new();
     runtime.block_on(async {
