@@ -42,6 +42,7 @@ mod kernels;
 pub mod large_values;
 mod library;
 mod literals;
+pub mod native;
 mod operators;
 pub mod resolve;
 pub mod routines;

@@ -135,11 +135,7 @@ pub(crate) fn by_name(name: &str) -> Option<Arc<WindowUDF>> {
                 None => (false, other.strip_prefix("all:")?),
             };
             let own = crate::aggregates::udf_by_name(name);
-            let native = || {
-                datafusion::functions_aggregate::all_default_aggregate_functions()
-                    .into_iter()
-                    .find(|f| f.name() == name)
-            };
+            let native = || crate::native::aggregate(name);
             Inner::Aggregate { function: own.or_else(native)?, filtered }
         }
     };

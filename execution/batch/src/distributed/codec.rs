@@ -7,22 +7,18 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr};
 use datafusion::physical_plan::aggregates::AggregateExec;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
-use datafusion::functions_aggregate::bool_and_or::{bool_and_udaf, bool_or_udaf};
-use datafusion::functions_aggregate::count::count_udaf;
-use datafusion::functions_aggregate::first_last::first_value_udaf;
-use datafusion::functions_aggregate::min_max::{max_udaf, min_udaf};
-use datafusion::functions_aggregate::sum::sum_udaf;
 use datafusion::logical_expr::{AggregateUDF, ScalarUDF, WindowUDF};
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion_proto::bytes::{
     physical_plan_from_bytes_with_extension_codec, physical_plan_to_bytes_with_extension_codec,
 };
 use datafusion_proto::physical_plan::{PhysicalExtensionCodec, PhysicalProtoConverterExtension};
+use functions::native;
 use functions::resolve::registry;
 use serde::{Deserialize, Serialize};
 
@@ -101,75 +97,25 @@ impl PhysicalExtensionCodec for PlanCodec {
     }
 
     fn try_decode_udf(&self, name: &str, _: &[u8]) -> Result<Arc<ScalarUDF>> {
-        registry::scalar_udf(name)
-            .or_else(|| built_in(&BUILT_IN.scalars, name))
-            .ok_or_else(|| unknown(name))
+        registry::scalar_udf(name).or_else(|| native::scalar(name)).ok_or_else(|| unknown(name))
     }
 
     fn try_decode_udaf(&self, name: &str, _: &[u8]) -> Result<Arc<AggregateUDF>> {
         registry::aggregate_udf(name)
-            .or_else(|| built_in(&BUILT_IN.aggregates, name))
+            .or_else(|| native::aggregate(name))
             .ok_or_else(|| unknown(name))
     }
 
     fn try_decode_udwf(&self, name: &str, _: &[u8]) -> Result<Arc<WindowUDF>> {
-        registry::window_udf(name)
-            .or_else(|| built_in(&BUILT_IN.windows, name))
-            .ok_or_else(|| unknown(name))
+        registry::window_udf(name).or_else(|| native::window(name)).ok_or_else(|| unknown(name))
     }
 }
 
-/// DataFusion's own functions, which stay in plans where they mean what PostgreSQL's do (count,
-/// min, lag, …).
-struct BuiltIn {
-    scalars: Vec<Arc<ScalarUDF>>,
-    aggregates: Vec<Arc<AggregateUDF>>,
-    windows: Vec<Arc<WindowUDF>>,
-}
-
-static BUILT_IN: LazyLock<BuiltIn> = LazyLock::new(|| BuiltIn {
-    scalars: datafusion::functions::all_default_functions(),
-    aggregates: datafusion::functions_aggregate::all_default_aggregate_functions(),
-    windows: datafusion::functions_window::all_default_window_functions(),
-});
-
-trait Named {
-    fn name(&self) -> &str;
-}
-
-macro_rules! named {
-    ($($function:ident),*) => {$(
-        impl Named for $function {
-            fn name(&self) -> &str {
-                self.name()
-            }
-        }
-    )*};
-}
-
-named!(ScalarUDF, AggregateUDF, WindowUDF);
-
-fn built_in<F: Named>(functions: &[Arc<F>], name: &str) -> Option<Arc<F>> {
-    functions.iter().find(|function| function.name() == name).map(Arc::clone)
-}
-
-/// Whether a worker finds that aggregate.
+/// Whether a worker computes that aggregate. `last_value` is a `first_value` that DataFusion has
+/// reversed for the order of its input, and stays with the operators that give this order.
 fn knows_aggregate(name: &str) -> bool {
-    registry::aggregate_udf(name).is_some() || native_aggregate(name).is_some()
-}
-
-/// The aggregates that the function library takes from DataFusion.
-fn native_aggregate(name: &str) -> Option<Arc<AggregateUDF>> {
-    match name {
-        "count" => Some(count_udaf()),
-        "min" => Some(min_udaf()),
-        "max" => Some(max_udaf()),
-        "first_value" => Some(first_value_udaf()),
-        "sum" => Some(sum_udaf()),
-        "bool_and" => Some(bool_and_udaf()),
-        "bool_or" => Some(bool_or_udaf()),
-        _ => None,
-    }
+    registry::aggregate_udf(name).is_some()
+        || (name != "last_value" && native::aggregate(name).is_some())
 }
 
 fn unknown(name: &str) -> DataFusionError {
