@@ -26,7 +26,6 @@ use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
 use crate::locks::advisory_clients::AdvisoryClients;
 use crate::locks::advisory_holders::Advisory;
-use crate::locks::leases::Leases;
 use crate::locks::writers::Writers;
 use crate::maintenance::activity::Activity;
 use crate::read::reference_copies::ReferenceCopies;
@@ -56,7 +55,6 @@ pub(crate) struct Core {
     pub(crate) pipeline: Pipeline,
     pub(crate) locks: Arc<LockTable>,
     pub(crate) writers: Arc<Writers>,
-    pub(crate) leases: Arc<Leases>,
     pub(crate) participants: Participants,
     pub(crate) closing: Closing,
     pub(crate) advisory: Advisory,

@@ -7,7 +7,7 @@
 //! [`advisory_clients`] their coordinators.
 //! [`early_release`] and [`implicit`] are the two exceptions to the first invariant below.
 //!
-//! Operations: [`tables`] (LOCK TABLE), [`leases`], [`advisory`] and [`deadlocks`]. Row locks are
+//! Operations: [`tables`] (LOCK TABLE), [`advisory`] and [`deadlocks`]. Row locks are
 //! requested in [`crate::txn::protocol`] and [`crate::txn::writes`]. The lock modes and their
 //! conflicts are in [`rpc::locks`].
 //!
@@ -45,7 +45,6 @@ pub(crate) mod early_release;
 mod entry;
 mod held;
 mod implicit;
-pub(crate) mod leases;
 mod shard;
 pub(crate) mod tables;
 pub(crate) mod writers;

@@ -17,7 +17,6 @@
 //!
 //! Operations:
 //! - [`row_locks`]: locks rows by key.
-//! - [`admission`]: admits the writer of a row that needs no lock.
 //! - [`protocol`]: write, undo, commit, prepare and decide.
 //! - [`row_change`]: locks, changes and commits one row in one call.
 //! - [`dependencies`]: early lock release.
@@ -28,13 +27,14 @@
 //! - [`recovery`]: transactions that were undecided at a restart.
 //! - [`closing`]: refuses prepares in a group that is to be dropped.
 //! - [`gone_coordinators`]: finds the sessions whose coordinator has died.
+//! - [`legacy`]: admits the writes that coordinators of protocol 16 send under a lease.
 
-mod admission;
 pub(crate) mod closing;
 mod dependencies;
 pub(crate) mod explicit_locks;
 pub(crate) mod gone_coordinators;
 pub(crate) mod hidden_rows;
+mod legacy;
 pub(crate) mod participants;
 pub(crate) mod plan;
 pub(crate) mod programs;

@@ -180,7 +180,6 @@ impl Worker {
             pipeline,
             locks,
             writers: Arc::default(),
-            leases: Arc::default(),
             participants,
             advisory: Advisory::default(),
             validator: Arc::default(),
@@ -304,10 +303,6 @@ impl WorkerApi for Worker {
 
     async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>> {
         Ok(self.core.lock(request, Purpose::Write).await?)
-    }
-
-    async fn admit(&self, request: LockRequest, lease_ms: u32) -> Answer<u32> {
-        Ok(self.core.admit(request, lease_ms).await?)
     }
 
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {

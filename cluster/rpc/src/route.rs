@@ -14,7 +14,6 @@ mod group;
 mod leaders;
 mod oracle;
 
-pub use attempts::without_resending;
 pub use catalog::CatalogRoute;
 pub use group::GroupRoute;
 pub use leaders::{LEADER_WAIT, Locality, Member, leader_changes};

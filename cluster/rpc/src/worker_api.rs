@@ -69,8 +69,6 @@ use crate::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use crate::reads::{ReadRequest, ReadResponse};
 use crate::row_change::{ChangeRequest, ChangeResponse};
 
-/// The first version of the protocol that has [`WorkerApi::admit`].
-pub const ADMIT_PROTOCOL: u32 = 10;
 /// The first version that has [`WorkerApi::outcome_since`], and the catalog as a participant.
 pub const OUTCOMES_PROTOCOL: u32 = 17;
 
@@ -345,8 +343,8 @@ pub struct WriteRequest {
     /// checked again.
     #[serde(default)]
     pub is_admitted: bool,
-    /// The exceptions: partitions with a lease whose [admission](WorkerApi::admit) has no answer
-    /// yet. Since protocol 10.
+    /// These partitions are checked in any case, since their [admission](WorkerApi::admit) has no
+    /// answer yet. Only coordinators of protocol 16 name any.
     #[serde(default)]
     pub leased: Vec<(RelationId, PartitionRef)>,
     /// The snapshot that the transaction keeps. If a write takes a key that is free now but has a
@@ -628,11 +626,11 @@ pub trait WorkerApi: Send + Sync {
     /// Locks rows, and admits the transaction as a writer of their partition, as a write does:
     /// schema changes, LOCK TABLE and index builds wait for it. Since protocol 4.
     async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>>;
-    /// As [`Self::lock_to_write`] without keys. It also asks for a lease of so many milliseconds,
-    /// and answers the length of the one that it gets: an admission to the partition that is sent
-    /// in that time neither waits nor is refused, unless the leader changes. Since
-    /// [`ADMIT_PROTOCOL`].
-    async fn admit(&self, request: LockRequest, lease_ms: u32) -> Answer<u32>;
+    /// Coordinators of protocol 16 send this for [`Self::lock_to_write`] without keys. They get a
+    /// lease of 0 ms, which is none; see `worker::txn::legacy`.
+    async fn admit(&self, request: LockRequest, _lease_ms: u32) -> Answer<u32> {
+        self.lock_to_write(request).await.map(|_| 0)
+    }
     /// Locks a table until the transaction ends, against what others do at this group.
     async fn lock_table(&self, request: LockTableRequest) -> Answer<()>;
     /// Takes, releases or renews advisory locks. Since protocol 17; older nodes use the next three

@@ -25,7 +25,7 @@ use rpc::coordinator_api::{
 };
 use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::statistics::{Statistics, StatisticsCall};
-use rpc::worker_api::{ADMIT_PROTOCOL, Answer, StorageTask, WorkerApi};
+use rpc::worker_api::{Answer, StorageTask, WorkerApi};
 use schema::schema_view::SystemCatalog;
 
 use crate::advisory_locks::AdvisorySessions;
@@ -43,7 +43,6 @@ use crate::schema_lease::SchemaLease;
 use crate::sequences::supply::Sequences;
 use crate::snapshots::{Snapshot, Snapshots};
 use crate::stale_reads::StaleReads;
-use crate::transaction::leases::AdmissionLeases;
 
 /// How a coordinator runs.
 #[derive(Clone, Debug)]
@@ -186,7 +185,6 @@ pub struct Coordinator {
     pub snapshots: Arc<Snapshots>,
     pub(crate) stale_reads: StaleReads,
     pub(crate) lease: SchemaLease,
-    pub(crate) admissions: AdmissionLeases,
     pub row_cache: RowCache,
     pub frequent: FrequentStatements,
     pub counters: Counters,
@@ -252,7 +250,6 @@ impl Coordinator {
             snapshots: Arc::default(),
             stale_reads,
             lease: SchemaLease::default(),
-            admissions: AdmissionLeases::default(),
             row_cache: RowCache::default(),
             frequent: FrequentStatements::default(),
             counters: Counters::default(),
@@ -312,11 +309,6 @@ impl Coordinator {
         self.runs_raft(group)
             && !self.directory.is_local(group)
             && self.all_speak(rpc::row_change::FIRST_PROTOCOL)
-    }
-
-    /// Whether such a leader also takes [`crate::transaction::Transaction::admit`].
-    pub fn leases_admissions_at(&self, group: GroupId) -> bool {
-        self.sends_statements_to(group) && self.all_speak(ADMIT_PROTOCOL)
     }
 
     /// A timestamp: a snapshot that sees every commit that was acknowledged before this call.

@@ -7,12 +7,10 @@
 
 pub mod moved_rows;
 
-mod admission;
 mod at_owner;
 mod buffer;
 mod commit;
 mod inserted;
-pub(crate) mod leases;
 mod lock_reads;
 mod locks_alone;
 mod moves;
@@ -39,7 +37,6 @@ use rpc::worker_api::{
 };
 use schema::write_set::{Refusal, RefusalKind, WriteSet};
 
-use self::admission::Unanswered;
 use self::buffer::{Buffered, WriteBuffer};
 use self::inserted::InsertedRows;
 use self::moves::WrittenPartitions;
@@ -133,7 +130,6 @@ pub struct Transaction {
     claimed: BTreeSet<PartitionId>,
     partitions: WrittenPartitions,
     buffer: WriteBuffer,
-    unanswered: Vec<Unanswered>,
     /// Of the running statements, the outermost first.
     watches: Vec<Weak<RowWatch>>,
     /// See [`lock_reads`].
@@ -168,7 +164,6 @@ impl Transaction {
             claimed: BTreeSet::new(),
             partitions: WrittenPartitions::default(),
             buffer: WriteBuffer::default(),
-            unanswered: Vec::new(),
             watches: Vec::new(),
             lock_reads: None,
             has_dependencies: false,
@@ -447,7 +442,7 @@ impl Transaction {
                 WriteRequest {
                     catalog_version,
                     transaction,
-                    leased: self.leased(&partitions),
+                    leased: Vec::new(),
                     partitions,
                     wait,
                     is_known,

@@ -1,10 +1,8 @@
-//! The ways around round trips: statements that a row's owner runs, admission leases, rehearsals,
-//! and local commit timestamps.
+//! Statements that cross nodes: those that a row's owner runs, distant inserts and joins, and local
+//! commit timestamps.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use common::clock::{Clock, SystemClock};
 use tests::client::{Client, ClientError};
 use tests::nodes::{Nodes, Role, client_port};
 use tests::wait;
@@ -155,12 +153,9 @@ fn change_under_distant_inserts(nodes: &Nodes, table: &str, delay: Duration) -> 
     define(nodes, &format!("CREATE TABLE {table} (n int)"));
     let mut admin = nodes.client(1);
     place(&mut admin, table, 3);
-    let (clock, undelayed) = (SystemClock::new(), AtomicU64::new(0));
     let insert = |client: &mut Client, at: usize| {
         client.execute("BEGIN")?;
-        let began = clock.monotonic();
         client.execute(&format!("INSERT INTO {table} (n) VALUES ({at})"))?;
-        undelayed.fetch_add(u64::from(clock.monotonic() - began < delay), Ordering::SeqCst);
         if at == 0 {
             client.execute(&format!("SAVEPOINT s; INSERT INTO {table} (n) VALUES (-1)"))?;
             client.execute("ROLLBACK TO s")?;
@@ -173,22 +168,16 @@ fn change_under_distant_inserts(nodes: &Nodes, table: &str, delay: Duration) -> 
         format!("ALTER TABLE {table} ALTER late TYPE bigint"),
         format!("CREATE INDEX CONCURRENTLY ON {table} (n) WITH (scope = global)"),
     ];
-    let tallies = under_load((0..3).map(|_| nodes.client(0)).collect(), insert, |_| {
-        let await_lease = || {
-            let before = undelayed.load(Ordering::SeqCst);
-            let has_more = || (undelayed.load(Ordering::SeqCst) > before + 5).then_some(());
-            assert!(wait::until(SOON, has_more).is_some(), "each INSERT waits for its owner");
-        };
-        await_lease();
+    let tallies = under_load((0..3).map(|_| nodes.client(0)).collect(), insert, |load| {
         let locked = run(&mut admin, &format!("BEGIN; LOCK {table} IN SHARE MODE; {count}"));
         wait::pass(20 * delay);
         assert_eq!(run(&mut admin, &count), locked);
         run(&mut admin, "COMMIT");
-        await_lease();
+        load.await_progress();
         place(&mut admin, table, 2);
         place(&mut admin, table, 3);
         for change in &changes {
-            await_lease();
+            load.await_progress();
             run(&mut admin, change);
         }
     });
@@ -199,7 +188,7 @@ fn change_under_distant_inserts(nodes: &Nodes, table: &str, delay: Duration) -> 
 }
 
 #[test]
-fn inserts_that_do_not_wait_for_a_distant_owner_meet_no_schema_change_and_no_move() {
+fn inserts_at_a_distant_owner_survive_schema_changes_and_moves() {
     let (directory, delay) = (directory(), Duration::from_millis(12));
     let mut nodes = Nodes::new(directory.path()).grown_to(2);
     let owner = nodes.declare(Role::Node, "owner", &[]);

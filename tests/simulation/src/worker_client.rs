@@ -138,10 +138,6 @@ impl WorkerApi for Client {
             .await
     }
 
-    async fn admit(&self, request: LockRequest, lease_ms: u32) -> Answer<u32> {
-        self.call("admit", move |worker| async move { worker.admit(request, lease_ms).await }).await
-    }
-
     async fn change_row(&self, request: ChangeRequest) -> Answer<ChangeResponse> {
         self.call("change_row", |worker| async move { worker.change_row(request).await }).await
     }

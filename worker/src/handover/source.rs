@@ -190,7 +190,6 @@ impl Core {
         // Nobody is held back for a transaction that is known to be long.
         let awaited = copier.awaited.take().unwrap_or_else(|| self.users(&seal.partitions));
         let quiet = async {
-            join_all(seal.relations.iter().map(|relation| self.leases.lapsed(*relation))).await;
             self.drain(&seal, Some(&awaited), evicts, QUIET_POLL).await;
             self.deliver_feeds(&handover).await
         };

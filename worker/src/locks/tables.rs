@@ -46,10 +46,6 @@ impl Core {
         participant.refuse_late(request.stage)?;
         let owner = Owner::Transaction(request.transaction);
         let stops_writers = request.mode.conflicts().contains(LockMode::RowExclusive);
-        let _bar = self.leases.bar(request.relation);
-        if stops_writers {
-            self.leases.lapsed(request.relation).await;
-        }
         let announce = || AnnouncedTable::new(&self.locks, request.relation, request.stops_readers);
         let announced = self.enter_unsealed(request.relation, announce).await?;
         // The sender does not know all the groups that it must ask.

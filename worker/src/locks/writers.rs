@@ -36,8 +36,6 @@ struct Active {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Work {
     Rows,
-    /// None yet: it stands for those who may come under a [lease](super::leases).
-    Lease,
     Entries,
     /// Entries of rows that are not locked, because nobody was at work on the table. Who comes now
     /// waits.
@@ -125,14 +123,6 @@ impl Writing {
         }
     }
 
-    /// Enters another owner as if it had come with this one.
-    pub(crate) fn shared_with(&self, owner: Owner) -> Self {
-        let (mut entered, relations) = (self.writers.entered.lock(), self.relations.clone());
-        let version = entered.active[&self.number].version;
-        let active = Active { version, owner, relations, guards: 1, work: Work::Rows };
-        self.writers.add(&mut entered, active)
-    }
-
     /// Whether keeping this one makes keeping `later` needless.
     pub(crate) fn covers(&self, later: &Self) -> bool {
         self.number < later.number
@@ -150,26 +140,6 @@ impl Writers {
     ) -> (Arc<CatalogState>, Writing) {
         let mut relations: Relations = relations.collect();
         relations.dedup();
-        self.enter_as(cache, relations, owner, Work::Rows)
-    }
-
-    /// Enters a lease, unless it would have to wait for an index build.
-    pub(crate) fn enter_for_lease(
-        self: &Arc<Self>,
-        cache: &CatalogCache,
-        relation: RelationId,
-    ) -> Option<(Arc<CatalogState>, Writing)> {
-        Some(self.enter_as(cache, smallvec![relation], Owner::Session(0), Work::Lease))
-            .filter(|(_, writing)| !writing.may_wait)
-    }
-
-    fn enter_as(
-        self: &Arc<Self>,
-        cache: &CatalogCache,
-        relations: Relations,
-        owner: Owner,
-        work: Work,
-    ) -> (Arc<CatalogState>, Writing) {
         let mut entered = self.entered.lock();
         entered.watches.retain(|(relation, seen)| match seen.upgrade() {
             Some(seen) if relations.contains(relation) => {
@@ -181,7 +151,7 @@ impl Writers {
         let state = cache.current();
         let writing = self.add(
             &mut entered,
-            Active { version: state.version(), owner, relations, guards: 1, work },
+            Active { version: state.version(), owner, relations, guards: 1, work: Work::Rows },
         );
         (state, writing)
     }
@@ -217,9 +187,10 @@ impl Writers {
     /// Begins to watch a relation. Those who write it now count as seen.
     pub(crate) fn watch(&self, relation: RelationId) -> Watch {
         let mut entered = self.entered.lock();
-        let is_written = entered.active.values().any(|active| {
-            matches!(active.work, Work::Rows | Work::Lease) && active.relations.contains(&relation)
-        });
+        let is_written = entered
+            .active
+            .values()
+            .any(|active| active.work == Work::Rows && active.relations.contains(&relation));
         let seen = Arc::new(AtomicBool::new(is_written));
         entered.watches.retain(|(_, seen)| seen.strong_count() > 0);
         entered.watches.push((relation, Arc::downgrade(&seen)));
@@ -253,7 +224,7 @@ impl Writers {
         limit: Duration,
     ) -> Result<()> {
         self.wait_until_gone(limit, |_, active| {
-            active.version < version && matches!(active.work, Work::Rows | Work::Lease)
+            active.version < version && active.work == Work::Rows
         })
         .await
     }
@@ -320,7 +291,6 @@ impl Writers {
         entered
             .active
             .values()
-            .filter(|active| active.work != Work::Lease)
             .flat_map(|active| active.relations.iter().map(|relation| (active.owner, *relation)))
             .collect()
     }

@@ -362,23 +362,9 @@ impl Core {
         let notes = writes.pop_if(|part| part.relation == RelationId::NOTES);
         let mut held = Held::new(&self.locks, Owner::Transaction(participant.id));
         let planning = async {
-            for (relation, partition) in leased {
-                if !self.admit_by_lease(participant, stage, relation, partition) {
-                    let part = [PartitionWrites {
-                        relation,
-                        partition,
-                        writes: Vec::new(),
-                        constraint: None,
-                    }];
-                    let at = (version, stage);
-                    Box::pin(self.admit_participant(participant, at, &part, &mut held, wait))
-                        .await
-                        .map_err(|error| match error {
-                            // The statement is over, and cannot be planned again.
-                            WorkerError::StaleMap => WorkerError::TransactionEnded(participant.id),
-                            error => error,
-                        })?;
-                }
+            for target in leased {
+                let at = (version, stage);
+                Box::pin(self.admit_leased(participant, at, target, &mut held, wait)).await?;
             }
             let state = if is_admitted {
                 if !participant.is_writer_of(&writes) {

@@ -7,7 +7,7 @@ mod early_release;
 mod failures;
 mod feed;
 mod indexes;
-mod leases;
+mod legacy;
 mod scans;
 mod statements;
 mod transactions;

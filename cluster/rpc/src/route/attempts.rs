@@ -31,16 +31,6 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(2);
 /// How often such a call is sent again to a group that is not replicated.
 const RECONNECTS_MAX: u32 = 2;
 
-tokio::task_local! {
-    /// Set within [`without_resending`].
-    static IS_SENT_ONCE: ();
-}
-
-/// Runs calls that fail instead of following their group to another leader.
-pub async fn without_resending<T>(calls: impl Future<Output = T>) -> T {
-    IS_SENT_ONCE.scope((), calls).await
-}
-
 /// What a call does, and so whether it may be sent again after its answer was lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Effect {
@@ -143,9 +133,7 @@ impl Leaders {
         error: Report,
     ) -> Result<Arc<Target>, Failure> {
         let (is_lost, is_refused) = (is_lost_answer(&error), error.sqlstate == NOT_LEADER);
-        if !(is_lost || is_refused || is_unreachable(&error))
-            || (is_lost && effect == Effect::Once)
-            || IS_SENT_ONCE.try_with(|()| ()).is_ok()
+        if !(is_lost || is_refused || is_unreachable(&error)) || (is_lost && effect == Effect::Once)
         {
             return Err(Failure::Attempt(error));
         }

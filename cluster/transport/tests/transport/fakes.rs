@@ -231,11 +231,6 @@ impl WorkerApi for FakeWorker {
         self.lock(request).await
     }
 
-    async fn admit(&self, request: LockRequest, lease_ms: u32) -> Answer<u32> {
-        self.note(&request);
-        Ok(lease_ms)
-    }
-
     async fn change_row(&self, request: ChangeRequest) -> Answer<ChangeResponse> {
         self.note(&request);
         Ok(ChangeResponse::Locked(LockedRow::Missing))

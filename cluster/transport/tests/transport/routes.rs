@@ -133,16 +133,6 @@ async fn a_call_that_was_not_carried_out_follows_the_leader() {
 }
 
 #[tokio::test]
-async fn a_call_can_be_kept_from_the_next_leader() {
-    for fate in [Refused, Unreachable, Lost] {
-        let script = Script::new(&[(fate, B)]);
-        let route = script.group("abc");
-        let answer = rpc::route::without_resending(route.0.call(call_of("outcome"))).await;
-        assert_eq!((script.called().as_str(), answer.is_ok()), ("a", false), "{fate:?}");
-    }
-}
-
-#[tokio::test]
 async fn a_lost_answer_repeats_only_what_is_harmless() {
     let cases: &[Case<'_>] = &[
         ("read outcome propose timestamps", &[(Lost, A)], "aa", "done"),

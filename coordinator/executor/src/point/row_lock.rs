@@ -49,12 +49,6 @@ impl RowLock<'_> {
     ) -> Result<Locked, Report> {
         let Self { target, key, admits, may_depend, .. } = self;
         let (group, partition) = target.destination().route(key);
-        if admits && !names_row && transaction.coordinator().leases_admissions_at(group) {
-            let request = self.without_keys(transaction, partition, mode);
-            Box::pin(transaction.admit(group, request)).await?;
-            crate::usage::count_lookup(target, partition, false);
-            return Ok(Locked { row: None, is_admitted: true });
-        }
         let (known, leader) = (transaction.touch(group), transaction.coordinator().leader(group)?);
         let request = || LockRequest {
             keys: if names_row { vec![key.clone()] } else { Vec::new() },

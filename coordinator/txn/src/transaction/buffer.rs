@@ -1,7 +1,7 @@
 //! Writes that wait at the coordinator, and travel with the commit.
 //!
-//! A row gets here only after [`rpc::worker_api::WorkerApi::lock_to_write`] has locked it, or with
-//! a new row id after its [admission](super::admission). Its owner must have nothing more to check.
+//! A row gets here only after [`rpc::worker_api::WorkerApi::lock_to_write`] has locked it, or has
+//! admitted its writer if the row id is new. Its owner must have nothing more to check.
 //! The owner does not have it, so whoever reads for the transaction must either look here or
 //! [flush](super::Transaction::flush) first.
 

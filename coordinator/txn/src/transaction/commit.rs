@@ -86,7 +86,6 @@ impl Transaction {
         // A group that has only refused it, long ago, may be gone.
         self.participants.retain(|group, participant| {
             participant.known.get()
-                || self.unanswered.iter().any(|admission| admission.group == *group)
                 || writes.groups().any(|written| written == *group)
                 || reads
                     .as_ref()
@@ -223,7 +222,7 @@ impl Transaction {
         let request = CommitRequest {
             catalog_version: version,
             transaction: Some(self.id),
-            leased: self.leased(&writes),
+            leased: Vec::new(),
             writes,
             wait,
             is_known: participant.known.get(),
@@ -263,7 +262,7 @@ impl Transaction {
                 catalog_version: version,
                 transaction: self.id,
                 participants: names.clone(),
-                leased: self.leased(&writes),
+                leased: Vec::new(),
                 writes,
                 wait,
                 is_known: participant.known.get(),
