@@ -22,7 +22,8 @@ pub struct Metrics {
     pub errors: Labelled,
     pub conflicts: Labelled,
     pub plan_fallbacks: Counter,
-    pub prefetched_rounds: Counter,
+    /// This counter stays at zero. It is exported because release 0.1.0 had it.
+    prefetched_rounds: Counter,
     pub log_bytes: Counter,
     pub log_syncs: Histogram,
     pub checkpoints: Histogram,
@@ -76,7 +77,7 @@ impl Metrics {
                 &self.local_timestamps,
             ),
             ("plan_fallbacks", "Statements planned again without lookups", &self.plan_fallbacks),
-            ("prefetched_rounds", "Round trips saved by a rehearsal", &self.prefetched_rounds),
+            ("prefetched_rounds", "Always 0; kept for compatibility", &self.prefetched_rounds),
             ("log_bytes", "Bytes appended to the logs", &self.log_bytes),
             ("raft_terms", "Terms that this node has begun as a leader", &self.raft_terms),
             (

@@ -38,7 +38,6 @@ mod variants;
 pub use explain::costs::Costs;
 pub use operand::Arguments;
 pub use planner::Options;
-pub use run::prefetch::Guess;
 pub use run::shared::StatementRows;
 pub use run::{BatchExecutor, Execution, FewRows, Output, Routines, Running, Started, Stop};
 pub use single_table::SingleTable;

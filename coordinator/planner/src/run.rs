@@ -14,7 +14,6 @@
 //! | `apply`, `hash`, `append` | subqueries and nested loops; hash joins; unions and recursion |
 //! | `sort`, `aggregate`, `window`, `limit` | the steps that look at the rows of a seed together |
 //! | `few` | a first attempt over single values, for plans of few rows |
-//! | `prefetch` | the second round of calls, guessed and sent with the first |
 //! | `calls` | functions that must be awaited |
 
 mod aggregate;
@@ -33,7 +32,6 @@ mod hash;
 mod limit;
 mod lookups;
 mod nearest;
-pub(crate) mod prefetch;
 mod product;
 mod read;
 pub(crate) mod shared;
@@ -199,9 +197,6 @@ pub(crate) struct Overrun {
 #[derive(Default)]
 pub(crate) struct Shared {
     has_called: bool,
-    /// Of calls, one after another.
-    pub(crate) rounds: usize,
-    prefetch: Option<Box<prefetch::Prefetch>>,
     has_effects: bool,
     /// Rows that have passed a step since the task last let others run.
     work: usize,

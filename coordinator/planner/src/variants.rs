@@ -34,7 +34,6 @@ use crate::expression::is_awaited;
 use crate::operand::Arguments;
 use crate::planner::{Options, plan};
 use crate::run::few::FewPlan;
-use crate::run::prefetch::{Guess, without_waits};
 use crate::run::{Execution, OVERRUN_FACTOR, Output, Routines, Running, Stop};
 use crate::steps::{RowPlan, Step};
 use crate::{cost, explain};
@@ -106,8 +105,6 @@ pub struct Plan {
     calls_routines: bool,
     needs_snapshot: AtomicBool,
     needs_context: AtomicBool,
-    /// Whether its last execution has made calls one after another.
-    is_sequential: AtomicBool,
     /// What it was corrected by, and what its successor will be.
     observed: Vec<(ReadId, f64)>,
     overrun: std::sync::OnceLock<Vec<(ReadId, f64)>>,
@@ -305,7 +302,6 @@ impl Plan {
             calls_routines,
             needs_snapshot: AtomicBool::new(calls > 1),
             needs_context: AtomicBool::new(needs_context),
-            is_sequential: AtomicBool::new(calls > 1),
             overrun: Default::default(),
             executions: Counter::default(),
         })
@@ -392,20 +388,6 @@ impl Plan {
         output
     }
 
-    /// Runs it on the newest state until it knows its second round of calls, for
-    /// [`Running::prefetch`]. What fails here is left to the execution.
-    pub async fn rehearse(&self, execution: &Execution<'_>) -> Option<Guess> {
-        let read = &without_waits(execution.reader.read);
-        let execution = &execution.reading(read);
-        let mut running =
-            self.is_sequential.load(Relaxed).then(|| Running::new(&self.steps, false))?;
-        running.rehearse();
-        if matches!(self.few(&mut running, execution).await, Ok(None)) {
-            drop(running.next(&self.steps, execution, None).await);
-        }
-        running.into_guess()
-    }
-
     async fn few(
         &self,
         running: &mut Running,
@@ -437,10 +419,6 @@ impl Plan {
     pub fn finish(&self, running: &Running, reader: &Reader<'_>, statistics: &Statistics) {
         if self.reads.is_empty() && self.observed.is_empty() {
             return;
-        }
-        let is_sequential = running.shared.rounds > 1;
-        if self.is_sequential.load(Relaxed) != is_sequential {
-            self.is_sequential.store(is_sequential, Relaxed);
         }
         let executions = (self.executions.0.fetch_add(1, Relaxed) + 1) as f64;
         if running.shared.overruns.is_empty() {

@@ -9,7 +9,7 @@
 //! until all nodes speak protocol 6.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use catalog::oracle::physical_micros;
@@ -31,11 +31,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a client's message waits for a renewal before it is bound without one.
 const BINDING_WAIT: Duration = Duration::from_secs(1);
 
-/// The catalog is distant when so many renewals in a row have taken this long. One that is only
-/// busy answers quickly now and then.
-const DISTANT_RENEWALS: usize = 4;
-const DISTANT_MICROS: u64 = 4_000;
-
 /// A coordinator's lease.
 #[derive(Debug, Default)]
 pub(crate) struct SchemaLease {
@@ -45,9 +40,6 @@ pub(crate) struct SchemaLease {
     granted: AtomicU64,
     /// Whether a client has waited for a renewal in vain since the last one.
     is_out_of_reach: AtomicBool,
-    /// What the last renewals have taken, in microseconds, and how many there were.
-    round_trips: [AtomicU64; DISTANT_RENEWALS],
-    renewals: AtomicUsize,
 }
 
 /// Renews the lease until `stop`.
@@ -93,9 +85,6 @@ impl Coordinator {
         let (name, address) = (self.options.name.clone(), self.options.address.clone());
         let (sent, seen) = (self.clock.monotonic(), self.cache.current().version());
         let grant = self.catalog.renew_schema_lease(name, address, seen).await?;
-        let number = self.lease.renewals.fetch_add(1, Ordering::Relaxed);
-        let took = micros(self.clock.monotonic() - sent);
-        self.lease.round_trips[number % DISTANT_RENEWALS].store(took, Ordering::Relaxed);
         self.cache.wait_for(grant.version, CATALOG_WAIT).await?;
         self.ids.stock(grant.at.0..grant.at.0 + u64::from(grant.ids), sent);
         self.lease.granted.fetch_max(grant.at.0, Ordering::AcqRel);
@@ -107,12 +96,6 @@ impl Coordinator {
     /// A timestamp that the oracle has passed, and usually a recent one.
     pub(crate) fn passed_timestamp(&self) -> Timestamp {
         Timestamp(self.lease.granted.load(Ordering::Acquire))
-    }
-
-    /// The round trip to the catalog's leader, if that is distant.
-    pub fn catalog_distance(&self) -> Option<Duration> {
-        let least = self.lease.round_trips.iter().map(|took| took.load(Ordering::Relaxed)).min();
-        least.filter(|least| *least >= DISTANT_MICROS).map(Duration::from_micros)
     }
 
     /// Tries to renew a lost lease before a statement is bound. While the catalog is away it does

@@ -1,6 +1,7 @@
 //! Statements that cross nodes: those that a row's owner runs, distant inserts and joins, and local
 //! commit timestamps.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use tests::client::{Client, ClientError};
@@ -205,8 +206,8 @@ fn inserts_at_a_distant_owner_survive_schema_changes_and_moves() {
 }
 
 #[test]
-fn a_rehearsed_join_reads_one_snapshot_whether_or_not_its_guess_holds() {
-    let (directory, port) = (directory(), client_port());
+fn a_distant_join_reads_both_tables_at_one_snapshot() {
+    let directory = directory();
     let mut nodes = Nodes::new(directory.path());
     // The reader is far from the catalog, whichever node leads it.
     let relays = ["first", "second", "third"].map(|name| {
@@ -215,8 +216,7 @@ fn a_rehearsed_join_reads_one_snapshot_whether_or_not_its_guess_holds() {
         nodes.start(node);
         relay
     });
-    let coordinator =
-        nodes.add(Role::Coordinator, &["--http", &port.to_string(), "--join", &relays[0].address]);
+    let coordinator = nodes.add(Role::Coordinator, &["--join", &relays[0].address]);
     nodes.await_health();
     define(
         &nodes,
@@ -228,23 +228,19 @@ fn a_rehearsed_join_reads_one_snapshot_whether_or_not_its_guess_holds() {
     place(&mut reader, "heads", 2);
     place(&mut reader, "chain", 3);
     relays.iter().for_each(|relay| relay.set_millis(10));
-    let join = "SELECT is_head FROM heads JOIN chain ON chain.id = item WHERE heads.id = 1";
-    let mut is_prefetched = || {
-        let before = metric(port, "partita_prefetched_rounds");
-        assert_eq!(run(&mut reader, join), "t");
-        metric(port, "partita_prefetched_rounds") > before
-    };
-    assert!(wait::until(SOON, || is_prefetched().then_some(())).is_some());
+    let join = "SELECT is_head, item FROM heads JOIN chain ON chain.id = item WHERE heads.id = 1";
     let advance = "BEGIN; UPDATE heads SET item = item % 2000 + 1 WHERE id = 1; UPDATE chain SET \
                    is_head = NOT is_head WHERE is_head OR id = (SELECT item FROM heads); COMMIT";
     let writer = |client: &mut Client, _| client.execute(advance).map(drop);
     under_load(vec![nodes.client(2)], writer, |_| {
-        let mut outcomes = [0; 2];
-        let has_both = wait::until(3 * SOON, || {
-            outcomes[usize::from(is_prefetched())] += 1;
-            outcomes.iter().all(|count| *count >= 5).then_some(())
+        let mut heads = HashSet::new();
+        let has_moved = wait::until(3 * SOON, || {
+            let head = run(&mut reader, join);
+            assert!(head.starts_with("t|"), "{head}");
+            heads.insert(head);
+            (heads.len() >= 10).then_some(())
         });
-        assert!(has_both.is_some(), "{outcomes:?} guesses were wrong and right");
+        assert!(has_moved.is_some(), "the reader has seen only {heads:?}");
     });
 }
 

@@ -4,7 +4,6 @@ pub(crate) mod paced;
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use arrow::datatypes::SchemaRef;
 use batch::context::{Reader, StatementContext};
@@ -17,12 +16,11 @@ use futures::{StreamExt, stream};
 use logical::LogicalQuery;
 use parking_lot::Mutex;
 use planner::{
-    Arguments, Chosen, Execution, Guess, Options, Output, Plan, Plans, Running, Stop, Surroundings,
+    Arguments, Chosen, Execution, Options, Output, Plan, Plans, Running, Stop, Surroundings,
 };
-use rpc::worker_api::{ReadAt, Reading};
+use rpc::worker_api::ReadAt;
 use telemetry::metrics::METRICS;
 use telemetry::tally;
-use txn::snapshots::Snapshot;
 
 use crate::prepared::Prepared;
 use crate::read::in_context::InContext;
@@ -75,19 +73,6 @@ pub(crate) struct ByRows<'a> {
     wanted: Wanted,
     /// See [`Self::or_values`].
     value_types: Option<&'a [SqlType]>,
-}
-
-/// Takes a snapshot that is known to take `delay`, and rehearses the plan meanwhile.
-async fn rehearsed(
-    session: &SessionState,
-    plan: &Plan,
-    execution: &Execution<'_>,
-    delay: Duration,
-) -> Result<((Arc<Snapshot>, Reading), Option<Guess>), Report> {
-    let rehearsal = tokio::time::timeout(2 * delay, plan.rehearse(execution));
-    let snapshot = read_context(session, execution.reader.catalog.version());
-    let (snapshot, guess) = tokio::join!(snapshot, rehearsal);
-    Ok((snapshot?, guess.ok().flatten()))
 }
 
 impl<'a> ByRows<'a> {
@@ -221,16 +206,13 @@ impl<'a> ByRows<'a> {
         let needs_context = plan.needs_context() || self.defers(&plan);
         let mut outcome = Err(if needs_context { Stop::NeedsContext } else { Stop::NeedsSnapshot });
         if !needs_context && (read.at != ReadAt::Newest || !plan.needs_snapshot()) {
-            outcome = self.attempt(session, &plan, &execution, None).await;
+            outcome = self.attempt(session, &plan, &execution).await;
         }
         if matches!(outcome, Err(Stop::NeedsSnapshot)) {
-            let ((_kept, read), guess) = match coordinator.catalog_distance() {
-                Some(delay) => Box::pin(rehearsed(session, &plan, &execution, delay)).await?,
-                None => (read_context(session, catalog.version()).await?, None),
-            };
+            let (_kept, read) = read_context(session, catalog.version()).await?;
             let execution = Execution { reader: Reader { read: &read, ..reader }, ..execution };
             if plan.may_read(&execution.reader) {
-                outcome = self.attempt(session, &plan, &execution, guess).await;
+                outcome = self.attempt(session, &plan, &execution).await;
             }
         }
         self.chosen = Some(plan);
@@ -245,7 +227,6 @@ impl<'a> ByRows<'a> {
         session: &SessionState,
         plan: &Plan,
         execution: &Execution<'_>,
-        guess: Option<Guess>,
     ) -> Result<Rows, Stop> {
         crate::stale_map::require_indexes(
             &session.coordinator,
@@ -255,7 +236,6 @@ impl<'a> ByRows<'a> {
         .await?;
         let mut running =
             plan.start(&execution.reader, self.is_traced(session)).ok_or(Stop::NeedsContext)?;
-        guess.into_iter().for_each(|guess| running.prefetch(guess));
         let output = plan.first(&mut running, execution, self.wanted == Wanted::Rows).await?;
         self.finish(session, plan, &running, execution);
         self.rows_of(output, true)

@@ -58,8 +58,8 @@ pub(super) struct Found {
 }
 
 /// What is asked of all groups alike.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) struct ReadOptions {
+#[derive(Clone, Copy)]
+struct ReadOptions {
     relation: RelationId,
     source: ReadSource,
     order: ReadOrder,
@@ -163,7 +163,6 @@ impl Run<'_> {
                 .then_some(table);
         let relation = structure.partitioned_by;
         let asked = ReadOptions { relation, source, order, limit, rows_max, rows_of };
-        let is_counted = !self.shared.is_rehearsal();
         let lacking = |lookup: &Lookup| {
             let is_read = |hit: &&Hit| lookup.iter().any(|(_, span)| span.contains(&hit.key));
             undelivered.iter().filter(is_read).cloned().collect::<Vec<_>>()
@@ -178,10 +177,8 @@ impl Run<'_> {
             .index
             .as_ref()
             .map_or(if is_scan { Use::Scan } else { Use::Key }, |index| Use::Index(index.oid.0));
-        if is_counted {
-            let rows = found.iter().map(|found| found.hits.len()).sum();
-            tally::count(read.table().oid.0, kind, times, rows);
-        }
+        let rows = found.iter().map(|found| found.hits.len()).sum();
+        tally::count(read.table().oid.0, kind, times, rows);
         for found in found.iter_mut().filter(|found| {
             drops_ties && found.last.is_some() && read.order.sorted == Sorted::Partly
         }) {
@@ -291,10 +288,14 @@ impl Run<'_> {
         tally::touch(lookups.iter().flatten().map(|(_, span)| span.partition.id.0));
         telemetry::sample::reach(lookups.iter().flatten().map(|(group, _)| group.0));
         let noted = self.execution.reader.reads.map(|_| lookups.clone());
-        self.shared.rounds += usize::from(lookups.iter().any(|lookup| !lookup.is_empty()));
-        let mut found = match self.shared.prefetch.take() {
-            Some(prefetch) => self.call_or_prefetch(prefetch, asked, lookups).boxed().await?,
-            None => self.call(asked, lookups).await?,
+        let mut found = match lookups.as_slice() {
+            [lookup]
+                if let [(group, span @ Span { end: SpanEnd::Key, .. })] = lookup.as_slice()
+                    && asked.rows_of.is_none() =>
+            {
+                vec![self.get(asked, *group, span).await?]
+            }
+            _ => self.read_spans(asked, lookups).await?,
         };
         for found in &mut found {
             let is_truncated = asked.limit.is_some_and(|limit| found.hits.len() >= limit);
@@ -307,30 +308,11 @@ impl Run<'_> {
         Ok(found)
     }
 
-    pub(super) async fn call(
-        &mut self,
-        asked: ReadOptions,
-        lookups: Vec<Lookup>,
-    ) -> Result<Vec<Found>, Stop> {
-        match lookups.as_slice() {
-            [lookup]
-                if let [(group, span @ Span { end: SpanEnd::Key, .. })] = lookup.as_slice()
-                    && asked.rows_of.is_none() =>
-            {
-                Ok(vec![self.get(asked, *group, span).await?])
-            }
-            _ => self.read_spans(asked, lookups).await,
-        }
-    }
-
     /// Without a snapshot, only what one call reads belongs together.
     pub(super) fn begin_calls(&mut self, count: usize) -> Result<(), Stop> {
         let count = count + usize::from(self.shared.has_called);
         self.shared.has_called = count > 0;
-        if count > 1
-            && self.execution.reader.read.at == ReadAt::Newest
-            && !self.shared.is_rehearsal()
-        {
+        if count > 1 && self.execution.reader.read.at == ReadAt::Newest {
             Err(Stop::NeedsSnapshot)
         } else {
             Ok(())

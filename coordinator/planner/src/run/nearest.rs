@@ -75,7 +75,7 @@ impl Run<'_> {
         state: &mut Searching,
         seeds: &Frame,
     ) -> Result<Product, Stop> {
-        let (Some(nearest), false) = (&read.nearest, self.shared.is_rehearsal()) else {
+        let Some(nearest) = &read.nearest else {
             return Err(Stop::Unsuited);
         };
         let ranked = state.given + state.page;
