@@ -61,7 +61,8 @@ def even_out(cluster: Partita) -> None:
 
 def small_nodes(bench: Bench, size: int) -> contextlib.AbstractContextManager[Partita]:
     """With the one thread that a node takes under a small quota, which comes after the loading."""
-    environment = ["TOKIO_WORKER_THREADS=1"]
+    # Release 0.1.0, which --against may name, knows only the second variable.
+    environment = ["PARTITA_THREADS=1", "TOKIO_WORKER_THREADS=1"]
     return partita.start(bench.binary, Deployment(f"{size} nodes", ["node"] * size, 0, environment))
 
 

@@ -288,6 +288,9 @@ pub(crate) struct CommonArguments {
     /// How to write the log [default: text].
     #[arg(long, env = "PARTITA_LOG_FORMAT", value_name = "FORMAT")]
     pub(crate) log_format: Option<LogFormat>,
+    /// The threads that this process divides its work among [default: one for each core].
+    #[arg(long, env = "PARTITA_THREADS", value_name = "N")]
+    pub(crate) threads: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, ValueEnum)]

@@ -23,6 +23,7 @@ const LISTEN: &str = "127.0.0.1:5432";
 const CATALOG_RPC: &str = "127.0.0.1:7400";
 const ANY_RPC: &str = "127.0.0.1:0";
 const LOG: &str = "info";
+const THREADS_MAX: u64 = 1_024;
 const WORKERS_MAX: u64 = 64;
 const GROUPS: u32 = 4;
 const GROUPS_MAX: u64 = 64;
@@ -36,6 +37,8 @@ const MEMORY_MB_MAX: u64 = 16 << 20;
 pub(crate) struct Config {
     pub(crate) log: String,
     pub(crate) log_format: LogFormat,
+    /// Without a number, the process has one thread for each core.
+    pub(crate) threads: Option<usize>,
     pub(crate) settings: Settings,
 }
 
@@ -121,6 +124,7 @@ pub(crate) struct CoordinatorSettings {
 struct File {
     log: Option<String>,
     log_format: Option<LogFormat>,
+    threads: Option<u64>,
     http: Option<String>,
     http_hosts: Option<String>,
     data: Option<PathBuf>,
@@ -214,10 +218,11 @@ impl Config {
             | Command::Certs(_)
             | Command::Completions { .. } => &CommonArguments::default(),
         };
-        let CommonArguments { config, log, log_format } = common;
+        let CommonArguments { config, log, log_format, threads } = common;
         let file = File::load(config.as_deref())?;
         let log = log.clone().or_else(|| file.log.clone()).unwrap_or_else(|| LOG.to_owned());
         let log_format = log_format.or(file.log_format).unwrap_or_default();
+        let threads = thread_count(threads.or(file.threads))?;
         let settings = match command {
             Command::Start(arguments) => Settings::Start(start(arguments, file)?),
             Command::Node(arguments) => Settings::Host(Box::new(node(arguments, file)?)),
@@ -253,7 +258,7 @@ impl Config {
             }
             Command::Completions { shell } => Settings::Completions { shell },
         };
-        Ok(Self { log, log_format, settings })
+        Ok(Self { log, log_format, threads, settings })
     }
 }
 
@@ -465,6 +470,10 @@ fn memory(asked_mb: Option<u64>) -> Result<usize, ServerError> {
     Ok(size(within("memory_mb", asked_mb, MEMORY_MB_MIN, MEMORY_MB_MAX)? << 20))
 }
 
+fn thread_count(asked: Option<u64>) -> Result<Option<usize>, ServerError> {
+    asked.map(|n| within("threads", n, 1, THREADS_MAX).map(size)).transpose()
+}
+
 fn groups(asked: Option<u64>) -> Result<u32, ServerError> {
     asked.map_or(Ok(GROUPS), |n| within("groups", n, 1, GROUPS_MAX).map(small))
 }
@@ -507,7 +516,7 @@ mod tests {
     #[test]
     fn the_example_has_every_key_and_says_the_defaults() {
         let untouched = File::parse(EXAMPLE).unwrap();
-        assert!(format!("{untouched:?}").matches("None").count() == 24, "{untouched:?}");
+        assert!(format!("{untouched:?}").matches("None").count() == 25, "{untouched:?}");
         let is_key = |line: &str| {
             line.strip_prefix("# ")
                 .is_some_and(|l| l.split_once(" = ").is_some_and(|(k, _)| !k.contains(' ')))
@@ -549,6 +558,19 @@ mod tests {
             panic!()
         };
         assert_eq!((worker.network.join, worker.groups), (vec!["there:1".to_owned()], GROUPS));
+    }
+
+    #[test]
+    fn threads_come_from_the_flag_or_the_file_and_have_limits() {
+        let file = file("threads = 3\n");
+        let path = file.path().to_str().unwrap();
+        assert_eq!(load(&[]).unwrap().threads, None);
+        assert_eq!(load(&["worker", "--config", path]).unwrap().threads, Some(3));
+        assert_eq!(load(&["--config", path, "--threads", "1"]).unwrap().threads, Some(1));
+        for count in ["0", "1025"] {
+            let error = load(&["--threads", count]).unwrap_err().to_string();
+            assert_eq!(error, format!("threads must be between 1 and 1024, not {count}"));
+        }
     }
 
     #[test]

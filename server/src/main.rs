@@ -64,8 +64,11 @@ fn run(arguments: Arguments) -> Result<(), ServerError> {
     let config = Config::load(arguments)?;
     start_log(&config.log, config.log_format)?;
     prepare_process();
-    let mut builder = common::tasks::runtime("partita");
-    let runtime = builder.enable_all().build().map_err(ServerError::Runtime)?;
+    if let Some(count) = config.threads {
+        common::tasks::set_threads(count);
+    }
+    let runtime =
+        common::tasks::runtime("partita").enable_all().build().map_err(ServerError::Runtime)?;
     let stop = tokio_util::sync::CancellationToken::new();
     runtime.block_on(async {
         signals::watch(stop.clone())?;

@@ -60,15 +60,6 @@ impl Machine<'_> {
         quotas.fold(cores as f64, f64::min)
     }
 
-    /// In how many periods a quota has stopped this process's control groups.
-    pub fn throttled_periods(self) -> u64 {
-        let counts = self.control_groups("cpu").into_iter().filter_map(|group| {
-            let counts = read(group.join("cpu.stat"))?;
-            counts.lines().find_map(|line| line.strip_prefix("nr_throttled ")?.parse::<u64>().ok())
-        });
-        counts.sum()
-    }
-
     /// The user and system time of all threads of this process.
     pub fn cpu_time(self) -> Option<Duration> {
         let status = read(self.0.join("proc/self/stat"))?;
@@ -153,20 +144,6 @@ mod tests {
         let quota = "sys/fs/cgroup/cpu/a/cpu.cfs_quota_us";
         assert_eq!(cores(&[first, period, (quota, "-1\n")]), 4.0);
         assert_eq!(cores(&[first, period, (quota, "25000\n")]), 0.25);
-    }
-
-    #[test]
-    fn a_throttled_parent_group_counts_too() {
-        let files = [
-            ("proc/self/cgroup", "0::/a/b\n"),
-            ("sys/fs/cgroup/a/b/cpu.stat", "nr_periods 90\nnr_throttled 2\nthrottled_usec 50\n"),
-            ("sys/fs/cgroup/a/cpu.stat", "nr_periods 90\nnr_throttled 5\n"),
-            ("sys/fs/cgroup/cpu.stat", "usage_usec 7\n"),
-        ];
-        assert_eq!(
-            [ask(&[], |it| it.throttled_periods()), ask(&files, |it| it.throttled_periods())],
-            [0, 7]
-        );
     }
 
     #[test]

@@ -1,15 +1,15 @@
 //! Task spawning. All tasks start here, so that none runs unnamed and unseen.
 //!
 //! [`interrupt`] ends the long computations of a task, a [`Flag`] ends its waits, [`stack`] guards
-//! its recursion, `lanes` runs the tasks of clients, and `pacing` makes the most of a CPU quota.
+//! its recursion, and `lanes` runs the tasks of clients.
 
 mod flag;
 pub mod interrupt;
 mod lanes;
-mod pacing;
 pub mod stack;
 
 use std::future::Future;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, RuntimeFlavor};
@@ -29,12 +29,27 @@ const IDLE_THREAD_TIME: Duration = Duration::from_millis(20);
 /// How long [`release_thread`] waits for another thread to take over.
 const RELEASE_WAIT: Duration = Duration::from_millis(2);
 
+static THREADS: OnceLock<usize> = OnceLock::new();
+
+/// Sets [`threads`] to a positive number, before the runtime is built. Only the first call counts.
+pub fn set_threads(count: usize) {
+    THREADS.get_or_init(|| count);
+}
+
+/// How many threads this process divides its work among: by default, one for each core.
+pub fn threads() -> usize {
+    let cores = || std::thread::available_parallelism().map_or(1, usize::from);
+    THREADS.get().copied().unwrap_or_else(cores)
+}
+
 /// The settings of a runtime that statements can run on; `name` is that of its threads.
 pub fn runtime(name: &str) -> Builder {
     stack::configure_libraries();
-    let (mut builder, pacing) = (Builder::new_multi_thread(), pacing::Pacing::default());
+    let mut builder = Builder::new_multi_thread();
+    if let Some(count) = THREADS.get() {
+        builder.worker_threads(*count);
+    }
     builder
-        .on_thread_park(move || pacing.pause())
         .max_blocking_threads(BLOCKING_THREADS_MAX)
         .thread_keep_alive(IDLE_THREAD_TIME)
         .thread_name(name)
@@ -107,4 +122,17 @@ pub(crate) fn release_thread() {
     let (sender, receiver) = std::sync::mpsc::sync_channel::<()>(0);
     lanes::current().unwrap_or_else(Handle::current).spawn(async move { drop(sender) });
     let _taken_over_or_not = block_here(|| receiver.recv_timeout(RELEASE_WAIT));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_runtime_has_the_threads_that_were_set() {
+        let count = threads() + 1;
+        set_threads(count);
+        assert_eq!(threads(), count);
+        assert_eq!(runtime("test").build().unwrap().metrics().num_workers(), count);
+    }
 }

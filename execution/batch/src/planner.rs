@@ -54,7 +54,7 @@ pub struct Planner {
 impl Planner {
     /// A planner whose statements share the budget of the process ([`memory::configure`]).
     pub fn new() -> Result<Self, Report> {
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        let cores = common::tasks::threads();
         let mut config = memory::session_config()
             .with_target_partitions(cores.max(2))
             .with_information_schema(false);

@@ -43,7 +43,7 @@ impl CpuMeter {
         {
             let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
             let busy = used.saturating_sub(before).div_duration_f64(now - then);
-            self.share = busy / Machine::own().cores(cores);
+            self.share = busy / Machine::own().cores(cores.min(common::tasks::threads()));
         }
         self.share
     }

@@ -89,7 +89,7 @@ fn of_row<'a>(
 pub(crate) fn cores() -> usize {
     match common::simulation::is_active() {
         true => 2,
-        false => std::thread::available_parallelism().map_or(1, usize::from),
+        false => common::tasks::threads(),
     }
 }
 

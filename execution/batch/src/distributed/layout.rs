@@ -141,7 +141,7 @@ pub fn streams(
     groups: &[GroupPieces],
     map: &PartitionMap,
 ) -> (Vec<Slot>, Vec<Target>, Vec<Vec<ScanPiece>>) {
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let cores = common::tasks::threads();
     let mut positions = BTreeMap::new();
     let mut counts: BTreeMap<GroupId, usize> = BTreeMap::new();
     for partition in &map.partitions {

@@ -19,9 +19,7 @@ use super::streams::stream;
 /// Each is a batch that is read ahead.
 const BATCHES_MAX: usize = 8;
 
-static AT_ONCE: LazyLock<usize> = LazyLock::new(|| {
-    (2 * std::thread::available_parallelism().map_or(1, usize::from)).min(BATCHES_MAX)
-});
+static AT_ONCE: LazyLock<usize> = LazyLock::new(|| (2 * common::tasks::threads()).min(BATCHES_MAX));
 
 type Expression = Arc<dyn PhysicalExpr>;
 
