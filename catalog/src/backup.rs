@@ -32,8 +32,6 @@ use crate::state::CatalogState;
 use crate::state::changes::Change;
 use crate::state::delta::{Delta, Entry};
 
-/// The first version of the protocol whose nodes respect a hold.
-pub const FIRST_PROTOCOL: u32 = 5;
 /// The application name of the only sessions that a cluster admits while it is restored.
 pub const RESTORE_APPLICATION: &str = "partita restore";
 /// The kinds of entries that belong to one cluster's machines.

@@ -86,8 +86,6 @@ pub enum CatalogError {
     TooComplexTypes(String),
     #[error("a transaction is committing its schema changes")]
     Preparing,
-    #[error("worker {0} runs an earlier release, which has no backups")]
-    OldWorker(WorkerId),
     #[error(
         "a backup is restored only into a new cluster, and this one has or had objects of its own"
     )]
@@ -155,7 +153,6 @@ impl SqlError for CatalogError {
                 SqlState::SERIALIZATION_FAILURE
             }
             Self::NoWorkers
-            | Self::OldWorker(_)
             | Self::ViewFieldsDuringUpgrade(_)
             | Self::NotNew
             | Self::Restoring(_) => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,

@@ -3,6 +3,7 @@
 //! | module | contents |
 //! | --- | --- |
 //! | [`objects`] | the definitions of tables, indexes, routines, roles and all other objects, as plain values |
+//! | [`definitions`] | the stored expressions and queries of each kind of object |
 //! | [`state`] | [`state::CatalogState`], an immutable snapshot of them all, and the changes that lead to the next one |
 //! | [`transaction_state`] | the catalog as a transaction with uncommitted schema changes sees it |
 //! | [`dependencies`] | what a bound statement depends on, so that a cached statement need not hold a state |
@@ -21,10 +22,9 @@
 
 pub mod backup;
 pub mod client;
+pub mod definitions;
 pub mod dependencies;
 pub mod error;
-pub mod format_12;
-pub mod format_14;
 pub mod objects;
 pub mod oracle;
 pub mod partition_value;

@@ -203,10 +203,7 @@ impl CatalogService {
         lease_left: impl FnOnce() -> Duration,
     ) -> Answer<Option<ClockReading>> {
         let state = self.state.load();
-        // An older leader of a group would not wait for its predecessor's timestamps.
-        if !state.all_speak(ClockReading::FIRST_PROTOCOL)
-            || state.cluster_settings().timestamps == TimestampSource::Oracle
-        {
+        if state.cluster_settings().timestamps == TimestampSource::Oracle {
             return Ok(None);
         }
         let is_crowded = state.commits_spare_oracle();

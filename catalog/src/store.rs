@@ -10,12 +10,12 @@
 //! | `revision/VERSION` | a [`crate::backup::Revision`], while a backup holds it |
 //! | `run/ID` | the last version of an earlier run of the catalog |
 //!
-//! A directory of format 1 ([`format_1`]) is migrated when it is opened: `MARKS` is written first,
+//! A directory of format 1 ([`legacy`]) is migrated when it is opened: `MARKS` is written first,
 //! then one commit replaces the tables.
 
 mod entries;
 mod file;
-mod format_1;
+mod legacy;
 mod load;
 mod marks;
 pub mod replicated;

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::format_14;
 use catalog::objects::Index;
 use catalog::state::CatalogState;
 use common::error::Report;
@@ -13,8 +12,6 @@ use tokio_util::sync::CancellationToken;
 use crate::dispatcher::Dispatcher;
 use crate::own_session::OwnSession;
 
-/// The first version whose nodes maintain the entries of all these indexes.
-const PROTOCOL: u32 = 7;
 /// Between two looks; it doubles after each round that has left something.
 const PAUSE: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(3_600);
@@ -31,17 +28,16 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
         loop {
             tokio::time::sleep(pause).await;
             let state = coordinator.state();
-            if !state.all_speak(PROTOCOL) || state.restore().is_some() {
+            if !state.is_upgraded() || state.restore().is_some() {
                 continue;
             }
-            let is_upgraded = state.all_speak(format_14::FIRST_PROTOCOL);
-            if is_upgraded && coordinator.is_caretaker() && ddl::has_unconverted(&state) {
+            if coordinator.is_caretaker() && ddl::has_unconverted(&state) {
                 convert(&dispatcher, &state).await;
             }
             let state = coordinator.state();
             let indexes = ddl::unfilled_indexes(&state);
-            if indexes.is_empty() && !(is_upgraded && ddl::has_unconverted(&state)) {
-                pause = if is_upgraded { IDLE_PAUSE } else { PAUSE };
+            if indexes.is_empty() && !ddl::has_unconverted(&state) {
+                pause = IDLE_PAUSE;
                 continue;
             }
             for index in &indexes {

@@ -19,7 +19,7 @@ use crate::error::ServerError;
 /// The file's name.
 const MARK: &str = "PARTITA";
 /// The format of the directory as a whole; its parts have their own.
-const FORMAT: u32 = 14;
+const FORMAT: u32 = 15;
 /// The line that follows the first complete start.
 const COMPLETE: &str = "complete";
 /// Only the owner gets in: the directory holds all rows and the roles' password hashes.
@@ -271,7 +271,7 @@ mod tests {
         drop(claimed);
         DataDirectory::claim(&path, Kind::Start).unwrap();
         let error = DataDirectory::claim(&path, Kind::Worker).unwrap_err().to_string();
-        assert!(error.ends_with("says \"partita start 14\", not \"partita worker 14\""), "{error}");
+        assert!(error.ends_with("says \"partita start 15\", not \"partita worker 15\""), "{error}");
     }
 
     #[test]
@@ -282,7 +282,7 @@ mod tests {
         let claimed = DataDirectory::claim(root.path(), Kind::Worker).unwrap();
         assert_eq!(
             std::fs::read_to_string(root.path().join(MARK)).unwrap(),
-            "partita worker 14\ncomplete\n"
+            "partita worker 15\ncomplete\n"
         );
         assert_eq!(root.path().metadata().unwrap().permissions().mode() & 0o777, 0o700);
         assert!(matches!(

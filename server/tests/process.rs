@@ -166,7 +166,7 @@ fn a_data_directory_that_cannot_be_used_is_reported() {
     );
     running.stop("-TERM");
     let message = refused(&["catalog", "--data", text(&data), "--rpc", "127.0.0.1:0"]);
-    assert!(message.contains("says \"partita start 14\", not \"partita catalog 14\""), "{message}");
+    assert!(message.contains("says \"partita start 15\", not \"partita catalog 15\""), "{message}");
 
     let foreign = root.path().join("foreign");
     std::fs::create_dir(&foreign).unwrap();

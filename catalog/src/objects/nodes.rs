@@ -126,8 +126,6 @@ pub struct Group {
 }
 
 impl Group {
-    /// The first version of the protocol in which the catalog creates groups.
-    pub const CREATION_PROTOCOL: u32 = 9;
     /// Workers that store partitions have lower numbers.
     const WORKERS: u32 = 1_000_000;
 

@@ -6,8 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::objects::Worker;
 
-/// The first version of the protocol with placements, isolated tenants and layout plans.
-pub const FIRST_PROTOCOL: u32 = 13;
 /// No fewer zones, or regions, keep a majority without one of them.
 const DOMAINS_MIN: usize = 3;
 /// The copies that survive a region, and how many of them one region may have.

@@ -189,9 +189,6 @@ impl Action {
             _ => None,
         }
     }
-
-    /// The first version of the protocol that has [`Self::Hash`].
-    pub const HASH_PROTOCOL: u32 = 9;
 }
 
 /// A partition with its upper bound.

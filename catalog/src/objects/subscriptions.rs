@@ -6,8 +6,6 @@
 use common::ids::Oid;
 use serde::{Deserialize, Serialize};
 
-/// The first version of the protocol whose nodes know subscriptions.
-pub const FIRST_PROTOCOL: u32 = 11;
 /// The only table of [`Subscription::schema`].
 pub const PROGRESS: &str = "progress";
 /// Its columns. The row of the entry 0 has the position up to which changes were applied (0 before

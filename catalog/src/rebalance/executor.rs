@@ -207,7 +207,6 @@ impl Executor {
         state: &CatalogState,
         handover: Handover,
     ) -> Result<Option<Arc<Handover>>, Report> {
-        planning::require_protocol(state)?;
         if let Some(group) =
             [handover.from, handover.to].into_iter().find(|group| !state.is_live(*group))
         {

@@ -10,7 +10,6 @@ use common::sqlstate::SqlState;
 use partition::balance::{self, Move, Unit};
 use rpc::directory::WorkerDirectory;
 use rpc::error::Named;
-use rpc::handover_api::FIRST_PROTOCOL;
 
 use super::division::{self, Holding};
 use super::survey::{self, Activity, Family, Sizes};
@@ -67,18 +66,6 @@ impl Draft {
         };
         (plan.id, PlanChange::Submit(plan, Steps(self.steps.clone())).into())
     }
-}
-
-/// Refuses a cluster with a node that cannot take part in a handover, or read one in the catalog.
-pub fn require_protocol(state: &CatalogState) -> Result<(), Report> {
-    let Some(old) =
-        state.hosts().find(|worker| worker.protocol < FIRST_PROTOCOL && !worker.is_removed)
-    else {
-        return Ok(());
-    };
-    let message = format!("partitions cannot move while worker {} runs an earlier release", old.id);
-    Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        .with_hint("Upgrade all nodes first."))
 }
 
 /// Refuses to take a worker away that the copies of some group need.
@@ -437,7 +424,6 @@ pub(super) async fn divide_groups(
     let (homes, settings) = (state.open_homes(), state.cluster_settings());
     let gains = |group: &Arc<Group>| (2..homes.len()).contains(&group.wanted.len());
     if settings.group_size_kb == 0
-        || !state.all_speak(Group::CREATION_PROTOCOL)
         || !homes.iter().all(|(_, home)| state.group(*home).is_some_and(gains))
     {
         return Ok(None);

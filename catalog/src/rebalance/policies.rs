@@ -111,9 +111,7 @@ pub(super) async fn watch(service: &CatalogService, directory: &dyn WorkerDirect
     loop {
         rpc::beat::beat(PAUSE).await;
         watcher.looks += 1;
-        if planning::require_protocol(&service.state()).is_ok()
-            && let Err(error) = watcher.look().await
-        {
+        if let Err(error) = watcher.look().await {
             tracing::debug!(%error, "the partitions could not be looked at");
         }
     }

@@ -247,7 +247,7 @@ impl<'a> Loads<'a> {
         let is_hot = (TAIL_SHARE * even..=TAIL_REQUEST_COST_MAX * requests as f64).contains(&cost);
         let is_free =
             table.storage == map.relation && table.partitioning.is_unasked() && !map.is_pinned();
-        if !is_hot || !is_free || !self.state.all_speak(Action::HASH_PROTOCOL) {
+        if !is_hot || !is_free {
             return None;
         }
         for (position, partition) in map.partitions.iter().enumerate() {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, RelationId, Timestamp};
 
 use super::CatalogService;
-use crate::backup::{self, Call, FIRST_PROTOCOL, Image, Reply, Revision};
+use crate::backup::{self, Call, Image, Reply, Revision};
 use crate::error::CatalogError;
 use crate::objects::PartitionMap;
 use crate::objects::backups::{Hold, Restore};
@@ -207,7 +207,6 @@ impl CatalogService {
     fn begin_backup(&self, hold: Hold, after: Option<&str>) -> Result<Reply, CatalogError> {
         let (name, mut before) = (hold.name.clone(), None);
         let version = self.change(|state| {
-            require_protocol(state)?;
             match state.restore() {
                 Some(restore) => return Err(CatalogError::Restoring(restore.name.clone())),
                 None if state.is_preparing() => return Err(CatalogError::Preparing),
@@ -266,7 +265,7 @@ impl CatalogService {
             match state.restore() {
                 Some(restore) if restore.name == name => return Ok(Vec::new()),
                 Some(restore) => return Err(CatalogError::Restoring(restore.name.clone())),
-                None => require_protocol(state).and_then(|()| require_new(state))?,
+                None => require_new(state)?,
             }
             self.oracle.advance_beyond(at);
             let partitions =
@@ -307,11 +306,6 @@ impl CatalogService {
             .restore()
             .map_or(Reply::Done, |restore| Reply::Restoring(Restore::clone(restore))))
     }
-}
-
-fn require_protocol(state: &CatalogState) -> Result<(), CatalogError> {
-    let old = state.hosts().find(|worker| worker.protocol < FIRST_PROTOCOL && !worker.is_removed);
-    old.map_or(Ok(()), |worker| Err(CatalogError::OldWorker(worker.id)))
 }
 
 /// Workers remove the rows of a key space that was ever dropped, whoever has its id now.

@@ -150,7 +150,7 @@ fn registration(
         sql_address: request.sql_address,
         runs_catalog: request.catalog_role != CatalogRole::None,
         is_removed: known.is_some_and(|known| known.is_removed),
-        // Its first heartbeat settles this. Until then a new worker does not stop the plans.
+        // Its first heartbeat settles this. Until then a new worker counts as upgraded.
         protocol: known.map_or(rpc::PROTOCOL, |known| known.protocol),
         groups_created: known.map_or(0, |known| known.groups_created),
         ..Worker::new(id, request.address, request.shards)
@@ -339,11 +339,30 @@ mod tests {
     }
 
     #[test]
+    fn a_cluster_is_upgraded_when_its_last_node_reports_this_release() {
+        let directory = tempfile::tempdir().unwrap();
+        let service = open(&directory);
+        let nodes = [1, 2].map(|number| service.register_worker(new_worker(number)).unwrap());
+        let report = |node: Registration, protocol: u32| {
+            let log_end = LogPosition(10);
+            let beat = Heartbeat { worker: node.id, run: node.run, log_end, protocol };
+            service.heard_of(beat).unwrap();
+            service.state().is_upgraded()
+        };
+        assert_eq!(nodes.map(|node| report(node, rpc::PROTOCOL - 1)), [false, false]);
+        assert_eq!(nodes.map(|node| report(node, rpc::PROTOCOL)), [false, true]);
+    }
+
+    #[test]
     fn only_the_directory_that_was_there_last_is_accepted() {
         let directory = tempfile::tempdir().unwrap();
         let first = open(&directory).register_worker(new_worker(1)).unwrap();
-        let beat =
-            Heartbeat { worker: first.id, run: first.run, log_end: LogPosition(50), protocol: 0 };
+        let beat = Heartbeat {
+            worker: first.id,
+            run: first.run,
+            log_end: LogPosition(50),
+            protocol: rpc::PROTOCOL,
+        };
         let service = open(&directory);
         service.heard_of(beat).unwrap();
         service.shut_down();

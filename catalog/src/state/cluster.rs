@@ -18,6 +18,13 @@ const SETTINGS: &str = "cluster";
 const NODES_FOR_COMMIT_CALLS: usize = 5;
 const NODES_FOR_SNAPSHOT_CALLS: usize = 24;
 
+impl Contents {
+    /// Answers [`CatalogState::is_upgraded`], also for a state that is still being built.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.workers.values().all(|host| host.is_removed || host.protocol >= rpc::PROTOCOL)
+    }
+}
+
 impl CatalogState {
     /// A worker by id: also a removed one, and a node that only runs the catalog.
     pub fn worker(&self, id: WorkerId) -> Option<&Arc<Worker>> {
@@ -32,20 +39,18 @@ impl CatalogState {
             .filter(|worker| !worker.is_removed || self.holds_replicas(worker.id))
     }
 
-    /// Whether every node with a directory speaks this version of the rpc protocol, or a later one.
-    pub fn all_speak(&self, protocol: u32) -> bool {
-        self.protocol() >= protocol
+    /// Whether every node with a directory has reported this release's [`rpc::PROTOCOL`]. Until
+    /// then, nothing may be stored or sent that the last release would misread.
+    ///
+    /// Older releases need no gate, because their nodes cannot connect. A node that is still
+    /// recorded with such a version is stopped.
+    pub fn is_upgraded(&self) -> bool {
+        self.contents().is_upgraded()
     }
 
-    /// The lowest version among them.
-    pub fn protocol(&self) -> u32 {
-        let versions = self.hosts().filter(|host| !host.is_removed).map(|host| host.protocol);
-        versions.min().unwrap_or(u32::MAX)
-    }
-
-    /// Refuses a feature that nodes of an earlier protocol would misread.
-    pub fn require_protocol(&self, protocol: u32, feature: &str) -> Result<(), Report> {
-        if self.all_speak(protocol) {
+    /// Refuses a feature with 55000 until the cluster [is upgraded](Self::is_upgraded).
+    pub fn require_upgraded(&self, feature: &str) -> Result<(), Report> {
+        if self.is_upgraded() {
             return Ok(());
         }
         let message = format!("{feature} needs all nodes to run this release");

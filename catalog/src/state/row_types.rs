@@ -487,10 +487,6 @@ mod legacy {
     use crate::state::contents::Contents;
     use crate::state::terms::Term;
 
-    /// The first version of the protocol whose nodes pass the fields of a view on, and rewrite
-    /// keys.
-    const FIRST_PROTOCOL: u32 = 17;
-
     /// Refuses to change a view's row type that is stored while a node runs an earlier release. The
     /// coordinator and the catalog would disagree on the keys of such rows.
     pub(crate) fn check_view_fields(next: &Contents, start: &Contents) -> Result<(), CatalogError> {
@@ -498,7 +494,7 @@ mod legacy {
             let rows = Term::mentions(row_type_oids(*key).0);
             if let Some((old, new)) = old.zip(new)
                 && (next.tables.has(rows) || next.types.has(rows) || next.indexes.has(rows))
-                && next.workers.values().any(|it| !it.is_removed && it.protocol < FIRST_PROTOCOL)
+                && !next.is_upgraded()
                 && (is_other_row_type(old, new)
                     || old.types().map(version_of).ne(new.types().map(version_of)))
             {

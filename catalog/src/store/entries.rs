@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::state::delta::Entry;
 use crate::store::file::Lease;
-use crate::store::{Fault, format_1, pack, unpack};
+use crate::store::{Fault, legacy, pack, unpack};
 
 const ENTRIES: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("entries");
 const HEADER: TableDefinition<'_, (), &[u8]> = TableDefinition::new("header");
@@ -48,7 +48,7 @@ pub(super) struct Header {
 #[derive(Debug)]
 pub(super) enum Found {
     Nothing,
-    Format1(format_1::Contents),
+    Format1(legacy::Contents),
     Entries(Header, Vec<(String, Bytes)>),
 }
 
@@ -83,7 +83,7 @@ fn read_tables(database: &Database) -> Result<Found, Fault> {
             unpack(table.get(())?.ok_or_else(|| Fault::damaged("it has no header"))?.value())?
         }
         Err(TableError::TableDoesNotExist(_)) => {
-            return Ok(format_1::read(&read)?.map_or(Found::Nothing, Found::Format1));
+            return Ok(legacy::read(&read)?.map_or(Found::Nothing, Found::Format1));
         }
         Err(error) => return Err(error.into()),
     };
@@ -174,7 +174,7 @@ impl Writer {
     ) -> Result<Header, Fault> {
         let transaction = database.begin_write()?;
         if self.header.commits == 0 {
-            format_1::remove(&transaction)?;
+            legacy::remove(&transaction)?;
         }
         let mut table = transaction.open_table(ENTRIES)?;
         let mut put = |key: &str, value: Option<&[u8]>| -> Result<Option<Bytes>, Fault> {

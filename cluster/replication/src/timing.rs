@@ -8,8 +8,8 @@ use rpc::identity::RunId;
 pub(crate) const HEARTBEAT: Duration = rpc::beat::BEAT;
 /// The promise that a heartbeat asks of a near member.
 const PROMISE_NEAR: Duration = Duration::from_millis(450);
-/// How long a follower refuses votes after any message of its leader. Leaders of protocol 5 and
-/// earlier rely on this length without asking, and so does the commit wait.
+/// How long a follower refuses votes after any message of its leader. The commit wait relies on
+/// this length.
 pub(crate) const PROMISE_MIN: Duration = Duration::from_millis(320);
 /// The longest promise. Promises are not stored, so a replica keeps one of this length after its
 /// start. It must never shrink from one release to the next.

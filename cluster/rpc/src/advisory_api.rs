@@ -11,9 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::coordinator_api::SessionLock;
 use crate::locks::{AdvisoryKey, LockMode, LockWait};
 
-/// The first version of the protocol that has these messages.
-pub const FIRST_PROTOCOL: u32 = 17;
-
 /// A call, and who makes it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AdvisoryRequest {

@@ -79,7 +79,7 @@ pub struct Heartbeat {
     pub run: RunId,
     /// The durable end of its log: a directory with a shorter one is an old copy.
     pub log_end: LogPosition,
-    /// The version of the protocol that it speaks; 0 from a node of version 3.
+    /// The version of the protocol that it speaks.
     #[serde(default)]
     pub protocol: u32,
 }
@@ -151,11 +151,6 @@ pub struct ClockReading {
     /// protocol 13.
     #[serde(default)]
     pub max_offset_ms: u32,
-}
-
-impl ClockReading {
-    /// The first version of the protocol that has it.
-    pub const FIRST_PROTOCOL: u32 = 8;
 }
 
 /// The only prepares of a group below a timestamp that have no durable decision there.
@@ -253,7 +248,7 @@ pub trait CatalogApi: Send + Sync {
         up_to: Timestamp,
     ) -> Answer<Vec<(GroupId, Timestamp)>>;
     /// The same with the prepares that hold `up_to` back, so that one of them does not make the
-    /// groups remember all later commits. Since [`crate::worker_api::OUTCOMES_PROTOCOL`].
+    /// groups remember all later commits. Since protocol 17.
     async fn exchange_decisions(
         &self,
         group: GroupId,

@@ -8,10 +8,6 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, PartitionId, RelationId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// The first version of the protocol whose nodes take part in handovers, and can read them in the
-/// catalog.
-pub const FIRST_PROTOCOL: u32 = 4;
-
 /// One call. Each can be repeated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum HandoverRequest {

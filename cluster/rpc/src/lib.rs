@@ -46,8 +46,8 @@ pub mod statistics;
 pub mod stream_api;
 pub mod worker_api;
 
-/// The version of the messages. Nodes report it to the catalog, and use what a version has added
-/// once all speak it.
+/// The version of the messages, which rises once for each release. Nodes report it to the catalog,
+/// and use what it has added once all speak it (`CatalogState::is_upgraded`).
 pub const PROTOCOL: u32 = 17;
 /// The largest message, in bytes; a larger answer or request is an error.
 pub const MESSAGE_MAX: usize = 256 << 20;

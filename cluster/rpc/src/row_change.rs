@@ -6,9 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::worker_api::{LockRequest, LockedRow};
 
-/// The first version of the protocol whose nodes read the programs that this build writes.
-pub const FIRST_PROTOCOL: u32 = 16;
-
 /// All that a transaction does.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ChangeRequest {

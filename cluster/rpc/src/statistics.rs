@@ -9,9 +9,6 @@ use serde::{Deserialize, Serialize};
 use telemetry::sample::Sample;
 use telemetry::tally::Uses;
 
-/// The first version of the protocol that has [`StatisticsCall::Expiry`].
-pub const EXPIRY_PROTOCOL: u32 = 17;
-
 /// Which part of [`Statistics`] is wanted, or is to be forgotten.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum StatisticsCall {

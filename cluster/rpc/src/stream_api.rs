@@ -13,11 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
 
-/// The first version of the protocol that has it.
-pub const FIRST_PROTOCOL: u32 = 12;
-/// The first one whose notes name types and may publish generated columns, and whose incremental
-/// views follow the definitions of types.
-pub const DESCRIBED_TYPES_PROTOCOL: u32 = 17;
 /// What a piece weighs beside its bytes: room for the LSNs of a transaction's begin and commit.
 pub const PIECE_OVERHEAD: u64 = 64;
 

@@ -69,9 +69,6 @@ use crate::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use crate::reads::{ReadRequest, ReadResponse};
 use crate::row_change::{ChangeRequest, ChangeResponse};
 
-/// The first version that has [`WorkerApi::outcome_since`], and the catalog as a participant.
-pub const OUTCOMES_PROTOCOL: u32 = 17;
-
 /// The answer to a call: an error is what the client may see.
 pub type Answer<T> = Result<T, Report>;
 
@@ -511,7 +508,7 @@ pub struct FragmentRequest {
     pub settings: Bytes,
     /// For a fragment that another fragment reads.
     pub share: Option<Share>,
-    /// Receives the number of rows that its scans read. A host below protocol 7 reports none.
+    /// Receives the number of rows that its scans read.
     pub rows_read: RowsRead,
 }
 
@@ -527,11 +524,6 @@ pub struct Share {
     pub keys: Vec<usize>,
     /// So many of the first columns are sent.
     pub columns: usize,
-}
-
-impl Share {
-    /// The first version of the protocol that has it.
-    pub const FIRST_PROTOCOL: u32 = 5;
 }
 
 /// How far an asynchronous index is behind one partition of its table, at the partition's owner.
@@ -676,7 +668,7 @@ pub trait WorkerApi: Send + Sync {
     /// Returns the prepare outcome, or forbids the prepare.
     async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome>;
     /// The same for a caller who knows that no commit of the transaction is below `since`, or can
-    /// have been forgotten ([`Timestamp::MAX`]). Since [`OUTCOMES_PROTOCOL`].
+    /// have been forgotten ([`Timestamp::MAX`]). Since protocol 17.
     async fn outcome_since(
         &self,
         transaction: TransactionId,

@@ -23,13 +23,12 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tokio_util::sync::WaitForCancellationFutureOwned;
-use tonic::Status;
 
 use crate::calls::Call;
 use crate::envelope::{Envelope, decode};
 use crate::frames::{Inbox, Kind, Message, Outbox, Packet};
 use crate::node::Node;
-use crate::{CALLS_MAX, STATED_PROTOCOL};
+use crate::{CALLS_MAX, PROTOCOL};
 use rpc::error::RpcError;
 use rpc::identity::ClusterId;
 
@@ -117,7 +116,7 @@ impl<R> Answers<R> {
             .err()
             .map(|report| Envelope::error(&report).error);
         self.phase = if refusal.is_some() { Phase::Ended } else { Phase::Open };
-        Packet::greeting(STATED_PROTOCOL, refusal.unwrap_or_default())
+        Packet::greeting(PROTOCOL, refusal.unwrap_or_default())
     }
 
     fn receive(&mut self, packet: Packet) -> Result<(), RpcError> {
@@ -194,7 +193,7 @@ impl<R> Answers<R> {
 }
 
 impl<R: Stream<Item = Result<Packet, E>> + Unpin, E> Stream for Answers<R> {
-    type Item = Result<Packet, Status>;
+    type Item = Packet;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
@@ -204,13 +203,13 @@ impl<R: Stream<Item = Result<Packet, E>> + Unpin, E> Stream for Answers<R> {
             }
             let has_read = match this.requests.poll_next_unpin(context) {
                 Poll::Ready(Some(Ok(packet))) if this.phase == Phase::Greeting => {
-                    return Poll::Ready(Some(Ok(this.greet(&packet))));
+                    return Poll::Ready(Some(this.greet(&packet)));
                 }
                 Poll::Ready(Some(Ok(packet))) => match this.receive(packet) {
                     Ok(()) => true,
                     Err(error) => {
-                        this.phase = Phase::Ended;
-                        return Poll::Ready(Some(Err(Status::invalid_argument(error.to_string()))));
+                        tracing::debug!(%error, "another node has sent an invalid packet");
+                        break;
                     }
                 },
                 // The caller is gone.
@@ -234,7 +233,7 @@ impl<R: Stream<Item = Result<Packet, E>> + Unpin, E> Stream for Answers<R> {
                 this.outbox.push(0, Kind::End, Bytes::new());
             }
             if !this.outbox.is_empty() {
-                return Poll::Ready(Some(Ok(this.outbox.take(this.node.credentials.cluster()))));
+                return Poll::Ready(Some(this.outbox.take(this.node.credentials.cluster())));
             }
             if !has_read {
                 return Poll::Pending;

@@ -20,18 +20,11 @@ use common::tasks::interrupt::defer;
 use futures::{Stream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::Endpoint;
-use tonic::{Code, Request, Status, Streaming};
 
 use crate::envelope::Envelope;
-use crate::frames::{Inbox, Kind, Message, Outbox, PACKET_MAX, Packet, PacketCodec};
+use crate::frames::{Inbox, Kind, Message, Outbox, Packet};
 use crate::socket::{Socket, Watchdog};
-use crate::{
-    CALLS_MAX, CALLS_PATH, CALLS_WINDOW, Credentials, PING_INTERVAL, PROTOCOL, STATED_PROTOCOL,
-    incompatibility, root_cause, status_cause,
-};
+use crate::{CALLS_MAX, Credentials, PING_INTERVAL, PROTOCOL, incompatibility, root_cause};
 use rpc::error::RpcError;
 use rpc::identity::ClusterId;
 
@@ -54,8 +47,6 @@ type Outcome = Result<(Message, Option<ClusterId>), Unanswered>;
 pub(crate) struct Destination {
     pub(crate) address: String,
     pub(crate) credentials: Credentials,
-    /// For a node that takes calls only over gRPC.
-    pub(crate) endpoint: Endpoint,
 }
 
 /// Carries calls over one connection. Dropping it ends the stream.
@@ -256,11 +247,7 @@ struct Driver(Arc<Link>);
 impl Driver {
     async fn run(self, to: Arc<Destination>) {
         let reason = match Socket::connect(&to.address, &to.credentials).await {
-            Ok(Some(socket)) => self.over_socket(socket, &to).await,
-            Ok(None) => match Box::pin(self.open_grpc(&to)).await {
-                Ok(packets) => self.read(packets.map_err(|status| status_cause(&status))).await,
-                Err(reason) => reason,
-            },
+            Ok(socket) => self.over_socket(socket, &to).await,
             Err(error) => Unanswered::NotCarriedOut(root_cause(&error)),
         };
         self.0.end(&reason);
@@ -271,7 +258,7 @@ impl Driver {
         let (link, credentials) = (Arc::clone(&self.0), to.credentials.clone());
         let requests =
             futures::stream::poll_fn(move |context| link.poll_packet(context, &credentials));
-        futures::stream::iter([Packet::greeting(STATED_PROTOCOL, Bytes::new())]).chain(requests)
+        futures::stream::iter([Packet::greeting(PROTOCOL, Bytes::new())]).chain(requests)
     }
 
     async fn over_socket(&self, socket: Socket, to: &Destination) -> Unanswered {
@@ -294,22 +281,6 @@ impl Driver {
             watchdog.poll(context, was_silent).map(|error| Unanswered::Lost(root_cause(&error)))
         })
         .await
-    }
-
-    async fn open_grpc(&self, to: &Destination) -> Result<Streaming<Packet>, Unanswered> {
-        let failed = |status: Status| match status.code() {
-            Code::Unimplemented => Unanswered::Refused(format!(
-                "speaks protocol version 2 or older, this one version {PROTOCOL}"
-            )),
-            _ => Unanswered::NotCarriedOut(status_cause(&status)),
-        };
-        let channel = to.endpoint.clone().initial_stream_window_size(CALLS_WINDOW).connect_lazy();
-        let mut grpc = Grpc::new(channel).max_decoding_message_size(PACKET_MAX);
-        grpc.ready().await.map_err(|error| Unanswered::NotCarriedOut(root_cause(&error)))?;
-        let (request, path) =
-            (Request::new(self.requests(to)), PathAndQuery::from_static(CALLS_PATH));
-        let opened = grpc.streaming(request, path, PacketCodec::default()).await;
-        Ok(opened.map_err(failed)?.into_inner())
     }
 
     /// Lets requests out, unless the answer to the greeting is a refusal.

@@ -71,9 +71,9 @@ impl Connection {
             // many.
             .http2_max_local_error_reset_streams(None)
             .initial_connection_window_size(CONNECTION_WINDOW);
-        let streams = endpoint.clone().initial_stream_window_size(STREAM_WINDOW).connect_lazy();
+        let streams = endpoint.initial_stream_window_size(STREAM_WINDOW).connect_lazy();
         let destination =
-            Destination { address: address.to_owned(), credentials: credentials.clone(), endpoint };
+            Destination { address: address.to_owned(), credentials: credentials.clone() };
         let destination = Arc::new(destination);
         let lane = || Arc::new(Multiplexer::new(&destination));
         Ok(Self {

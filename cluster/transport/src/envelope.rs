@@ -14,7 +14,7 @@ use common::error::Report;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{MESSAGE_MAX, STATED_PROTOCOL};
+use crate::{MESSAGE_MAX, PROTOCOL};
 use rpc::error::RpcError;
 use rpc::identity::ClusterId;
 use rpc::worker_api::Answer;
@@ -54,7 +54,7 @@ impl Envelope {
 
     /// With the sender's protocol version and cluster.
     pub(crate) fn signed(self, cluster: Option<ClusterId>) -> Self {
-        Self { protocol: STATED_PROTOCOL, cluster: cluster_to_bytes(cluster), ..self }
+        Self { protocol: PROTOCOL, cluster: cluster_to_bytes(cluster), ..self }
     }
 
     /// The sender's protocol version.

@@ -10,9 +10,6 @@
 //! | 5 | the sender's cluster, 16 bytes; once, in the first packet after the sender has joined it |
 //! | 6 | the frames, each with the id of its call (1), its [`Kind`] (2) and its data (3) |
 //!
-//! Fields 2, 4 and 5 are those of an envelope, so a node of an older version can read why it is
-//! refused.
-//!
 //! A request or an answer is a *message*. One of more than [`PART_MAX`] bytes is split into parts.
 //! A packet has the small messages that are ready and one part of a large one, so a small message
 //! waits for no more than what the connection has buffered.
@@ -20,7 +17,6 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use bytes::Bytes;
-use tonic_prost::ProstCodec;
 
 use crate::MESSAGE_MAX;
 use crate::envelope::{Envelope, cluster_from_bytes, cluster_to_bytes};
@@ -35,8 +31,6 @@ pub(crate) const PACKET_MAX: usize = 8 * PART_MAX;
 const FRAME_OVERHEAD: usize = 24;
 /// Large messages whose parts take turns; further ones wait.
 const LARGE_AT_ONCE: usize = 4;
-
-pub(crate) type PacketCodec = ProstCodec<Packet, Packet>;
 
 /// What crosses a stream of calls at once.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -91,7 +85,7 @@ pub(crate) enum Kind {
     /// The last frame of a node that stops: it has begun none of the calls that it has not
     /// answered.
     End = 5,
-    /// Asks the called node for a frame of this kind. Only on a [socket](crate::socket).
+    /// Asks the called node for a frame of this kind.
     Ping = 6,
 }
 

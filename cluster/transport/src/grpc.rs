@@ -1,8 +1,7 @@
-//! The gRPC server. Its method `Stream` is one request with many answers. `Calls` carries the
-//! stream of calls of a node of protocol 9 or earlier.
+//! The gRPC server. Its only method, `Stream`, is one request with many answers.
 
 use std::convert::Infallible;
-use std::future::{Future, Ready};
+use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -14,19 +13,17 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
-use tonic::server::{Grpc, NamedService, ServerStreamingService, StreamingService};
+use tonic::server::{Grpc, NamedService, ServerStreamingService};
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 
-use crate::callee::Answers;
 use crate::envelope::Envelope;
-use crate::frames::{PACKET_MAX, Packet, PacketCodec};
 use crate::node::{EnvelopeStream, Node};
 use crate::{
-    CALLS_MAX, CALLS_PATH, CALLS_WINDOW, CANCELLED_MAX, CONNECTION_WINDOW, MESSAGE_MAX,
-    OLD_CALL_PATH, PING_INTERVAL, PING_TIMEOUT, SERVICE, STREAM_PATH,
+    CALLS_MAX, CANCELLED_MAX, CONNECTION_WINDOW, MESSAGE_MAX, PING_INTERVAL, PING_TIMEOUT,
+    PROTOCOL, REQUEST_WINDOW, SERVICE, STREAM_PATH,
 };
 use rpc::error::RpcError;
 
@@ -43,7 +40,7 @@ where
         // The pings of a caller that lives make these needless.
         .http2_keepalive_interval(Some(PING_INTERVAL * 5 / 4))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
-        .initial_stream_window_size(CALLS_WINDOW)
+        .initial_stream_window_size(REQUEST_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .serve_with_incoming_shutdown(NodeService(node), connections, stop)
         .await
@@ -72,11 +69,6 @@ impl Service<http::Request<Body>> for NodeService {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let node = Arc::clone(&self.0);
         match request.uri().path() {
-            CALLS_PATH | OLD_CALL_PATH => {
-                let mut grpc =
-                    Grpc::new(PacketCodec::default()).max_decoding_message_size(PACKET_MAX);
-                Box::pin(async move { Ok(grpc.streaming(CallsHandler(node), request).await) })
-            }
             STREAM_PATH => {
                 let mut grpc = Grpc::new(ProstCodec::<Envelope, Envelope>::default())
                     .max_decoding_message_size(MESSAGE_MAX)
@@ -85,26 +77,16 @@ impl Service<http::Request<Body>> for NodeService {
                     async move { Ok(grpc.server_streaming(StreamHandler(node), request).await) },
                 )
             }
-            path => {
-                let status = Status::unimplemented(format!("{SERVICE} has no method {path}"));
+            // Nodes before protocol 10 send their calls to other methods. They show this message,
+            // but would replace that of the code `Unimplemented`.
+            _ => {
+                let status = Status::failed_precondition(format!(
+                    "the called node speaks protocol version {PROTOCOL}, and none before {}",
+                    PROTOCOL - 1
+                ));
                 Box::pin(std::future::ready(Ok(status.into_http())))
             }
         }
-    }
-}
-
-struct CallsHandler(Arc<Node>);
-
-impl StreamingService<Packet> for CallsHandler {
-    type Response = Packet;
-    type ResponseStream = Answers<Streaming<Packet>>;
-    type Future = Ready<Result<Response<Self::ResponseStream>, Status>>;
-
-    fn call(&mut self, request: Request<Streaming<Packet>>) -> Self::Future {
-        std::future::ready(Ok(Response::new(Answers::new(
-            Arc::clone(&self.0),
-            request.into_inner(),
-        ))))
     }
 }
 

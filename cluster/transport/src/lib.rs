@@ -44,21 +44,17 @@ pub use credentials::Credentials;
 pub use node::Served;
 pub use server::serve;
 
-/// The version that a node states on a connection: the highest that a node of version 5 accepts.
-/// Version 1 did not state one.
-pub const STATED_PROTOCOL: u32 = 6;
-/// The versions that this node works with. So each version must understand the earlier ones, and
-/// send nothing that they would misread. A node ignores a field that it does not know, and refuses
-/// such a call ([`rpc::error::is_unknown_call`]).
-const COMPATIBLE: std::ops::RangeInclusive<u32> = 3..=PROTOCOL + 1;
+/// Nodes of protocols 6 to 16 all state this version. Those before 16 refuse this node themselves,
+/// because they accept nothing above the version after their own.
+const LEGACY_STATED: u32 = 6;
 /// A message between replicas that is larger does not share the connection of their heartbeats.
 const BULK_BYTES: usize = 256 << 10;
 /// A batch's bytes cross in messages of this size at most.
 const CHUNK_MAX: usize = 8 << 20;
 /// What a stream may have in flight, in bytes.
 pub const STREAM_WINDOW: u32 = 1 << 20;
-/// The same for a stream of calls over gRPC, which all its calls share.
-const CALLS_WINDOW: u32 = 4 << 20;
+/// What the request that opens a stream may have in flight, in bytes.
+const REQUEST_WINDOW: u32 = 4 << 20;
 /// HTTP/2's largest window.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 /// Calls, and streams, in flight on one connection. Waits for locks are among them, and the commit
@@ -78,17 +74,21 @@ const PING_TIMEOUT: Duration = Duration::from_secs(10);
 const STOP_GRACE: Duration = Duration::from_secs(2);
 const STOP_CLOSE: Duration = Duration::from_secs(1);
 
-/// The service's name, and its methods' paths.
+/// The service's name, and its method's path.
 const SERVICE: &str = "partita.Node";
-const CALLS_PATH: &str = "/partita.Node/Calls";
 const STREAM_PATH: &str = "/partita.Node/Stream";
-/// Where versions 1 and 2 send their calls, which are taken for greetings and refused.
-const OLD_CALL_PATH: &str = "/partita.Node/Call";
+
+/// Whether this node works with one that states this version: that of the last release, its own, or
+/// the next. A node ignores a field that it does not know, and refuses such a call
+/// ([`rpc::error::is_unknown_call`]).
+fn is_compatible(stated: u32) -> bool {
+    stated == LEGACY_STATED || stated.abs_diff(PROTOCOL) <= 1
+}
 
 /// Why this node does not work with one of that version. The text continues "the node at that
 /// address".
 fn incompatibility(theirs: u32) -> Option<String> {
-    (!COMPATIBLE.contains(&theirs))
+    (!is_compatible(theirs))
         .then(|| format!("speaks protocol version {theirs}, this one version {PROTOCOL}"))
 }
 

@@ -12,7 +12,7 @@ use tonic::Status;
 
 use crate::calls::{Call, CoordinatorCall, StreamCall};
 use crate::envelope::Envelope;
-use crate::{COMPATIBLE, Credentials, PROTOCOL, batches};
+use crate::{Credentials, PROTOCOL, batches, is_compatible};
 use rpc::coordinator_api::CoordinatorApi;
 use rpc::error::RpcError;
 use rpc::host_api::HostApi;
@@ -41,7 +41,7 @@ pub(crate) type EnvelopeStream = Pin<Box<dyn Stream<Item = Result<Envelope, Stat
 impl Node {
     /// Refuses a caller of an incompatible version; version 1 did not state its number.
     pub(crate) fn require_protocol(theirs: u32) -> Answer<()> {
-        if COMPATIBLE.contains(&theirs) {
+        if is_compatible(theirs) {
             return Ok(());
         }
         Err(RpcError::Misaddressed(format!(

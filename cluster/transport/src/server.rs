@@ -141,8 +141,7 @@ async fn serve_connection<S>(
 async fn answer(node: Arc<Node>, Socket { reader, mut writer }: Socket) -> io::Result<()> {
     let (mut answers, mut watchdog) = (Answers::new(node, reader), Watchdog::new(PING_INTERVAL));
     poll_fn(|context| {
-        let mut packets = (&mut answers).filter_map(|packet| std::future::ready(packet.ok()));
-        if let Poll::Ready(sent) = writer.poll_send(&mut packets, context) {
+        if let Poll::Ready(sent) = writer.poll_send(&mut answers, context) {
             return Poll::Ready(sent);
         }
         let is_stuck = writer.is_stuck();

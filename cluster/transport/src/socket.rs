@@ -2,7 +2,6 @@
 //! packets would add a fifth to the CPU time of a read by key.
 //!
 //! Each end first sends [`MAGIC`]. Packets follow, each after its length as four bytes, big-endian.
-//! A node of protocol 9 or earlier does not answer with the magic, and is called over gRPC.
 //!
 //! A caller that waits for answers sends a ping at each [`PING_INTERVAL`]. Either end gives up when
 //! it has calls and hears nothing for [`SILENT_PINGS_MAX`] of them. An idle connection is left to
@@ -25,7 +24,7 @@ use tokio_util::codec::{Decoder, FramedRead};
 
 use crate::credentials::Credentials;
 use crate::frames::{PACKET_MAX, Packet};
-use crate::{CONNECT_TIMEOUT, PING_INTERVAL, PING_TIMEOUT};
+use crate::{CONNECT_TIMEOUT, PING_INTERVAL, PING_TIMEOUT, PROTOCOL};
 
 /// Its first byte is not that of HTTP/2's preface.
 pub(crate) const MAGIC: [u8; 8] = *b"\0partita";
@@ -47,11 +46,8 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// Connects to `host:port`. `None` if what listens there speaks something else.
-    pub(crate) async fn connect(
-        address: &str,
-        credentials: &Credentials,
-    ) -> io::Result<Option<Self>> {
+    /// Connects to `host:port`.
+    pub(crate) async fn connect(address: &str, credentials: &Credentials) -> io::Result<Self> {
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??;
         configure(&stream)?;
         let greeted = async {
@@ -62,7 +58,7 @@ impl Socket {
                 }
             }
         };
-        Ok(tokio::time::timeout(PING_TIMEOUT, Box::pin(greeted)).await?.ok())
+        tokio::time::timeout(PING_TIMEOUT, Box::pin(greeted)).await?
     }
 
     pub(crate) async fn plain(stream: TcpStream) -> io::Result<Self> {
@@ -84,9 +80,15 @@ impl Socket {
         writer.write_all(&MAGIC).await?;
         writer.flush().await?;
         let mut theirs = [0; MAGIC.len()];
-        reader.read_exact(&mut theirs).await?;
+        reader.read_exact(&mut theirs).await.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => io::Error::other("connection closed"),
+            _ => error,
+        })?;
         if theirs != MAGIC {
-            return Err(io::ErrorKind::InvalidData.into());
+            return Err(io::Error::other(format!(
+                "it is no node, or speaks a protocol version before {}",
+                PROTOCOL - 1
+            )));
         }
         let writer = Writer { half: writer, unsent: BytesMut::new() };
         Ok(Self { reader: FramedRead::new(reader, Codec), writer })

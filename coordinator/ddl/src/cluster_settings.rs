@@ -1,7 +1,5 @@
 //! ALTER SYSTEM, for the settings of the whole cluster.
 
-use catalog::format_12;
-use catalog::objects::{Group, placements};
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::CatalogVersion;
@@ -31,20 +29,7 @@ pub(crate) async fn alter(session: &SessionState, change: &SettingChange) -> Res
         // All settings are stored together, and another coordinator may just have changed one.
         coordinator.catch_up().await?;
         let state = coordinator.cache.current();
-        let before = state.cluster_settings();
-        let settings = cluster::changed(before.clone(), &name, value.as_deref())?;
-        // An earlier release would drop these without a word.
-        if (settings.group_size_kb, settings.timestamps)
-            != (before.group_size_kb, before.timestamps)
-        {
-            state.require_protocol(Group::CREATION_PROTOCOL, &name)?;
-        }
-        if settings.max_clock_offset_ms != before.max_clock_offset_ms {
-            state.require_protocol(placements::FIRST_PROTOCOL, &name)?;
-        }
-        if settings.postgres_version != before.postgres_version {
-            state.require_protocol(format_12::FIRST_PROTOCOL, &name)?;
-        }
+        let settings = cluster::changed(state.cluster_settings(), &name, value.as_deref())?;
         // It depends on no schema, so no version is too old for it.
         match coordinator
             .propose(CatalogVersion(u64::MAX), &[Change::PutClusterSettings(settings)])

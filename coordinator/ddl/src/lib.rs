@@ -68,7 +68,7 @@ mod user_type;
 mod view;
 
 pub use dispatch::execute;
-pub use expression::conversion::{convert_definitions, has_unconverted};
+pub use expression::legacy::{convert_definitions, has_unconverted};
 pub use index::reindex::{fill_index, unfilled_indexes};
 
 pub use table::repartition::hash_table;

@@ -11,7 +11,6 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
-use rpc::stream_api::{DESCRIBED_TYPES_PROTOCOL, FIRST_PROTOCOL};
 use schema::settings::parse_bool;
 use syntax::clause::role_name::RoleName;
 use syntax::statement::extension::NamedOption;
@@ -90,7 +89,6 @@ async fn create(
         require_superuser(session, "create FOR ALL TABLES publication")?;
     }
     require_free(&state, &statement.name)?;
-    state.require_protocol(FIRST_PROTOCOL, "a publication")?;
     let mut publication = Publication {
         oid: Ids::take(session, 1).await?.oid()?,
         database: state.own_database(),
@@ -157,7 +155,7 @@ async fn store(session: &SessionState, publication: Publication) -> Result<(), R
 
 /// Older nodes would leave generated columns out of the stream.
 fn require_generated_columns(state: &CatalogState) -> Result<(), Report> {
-    state.require_protocol(DESCRIBED_TYPES_PROTOCOL, "a publication of generated columns")
+    state.require_upgraded("a publication of generated columns")
 }
 
 async fn set_owner(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use binder::dependencies::changed_columns;
 use binder::rules::RulePart;
-use catalog::format_14::Defined;
+use catalog::definitions::Defined;
 use catalog::objects::ViewUse;
 use catalog::objects::rules::{Rule, RuleAction, RuleEvent};
 use catalog::objects::triggers::TriggerFiring;

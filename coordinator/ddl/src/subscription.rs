@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use catalog::objects::Schema;
 use catalog::objects::roles::{BOOTSTRAP, ObjectPrivileges};
-use catalog::objects::subscriptions::{FIRST_PROTOCOL, PROGRESS, PROGRESS_COLUMNS, Subscription};
+use catalog::objects::subscriptions::{PROGRESS, PROGRESS_COLUMNS, Subscription};
 use catalog::state::changes::{Change, RoleChange};
 use common::error::Report;
 use common::sqlstate::SqlState;
@@ -114,9 +114,6 @@ impl Run<'_> {
         self.require_free(name)?;
         if options.flag("two_phase")? == Some(true) {
             return Err(Report::unsupported("a subscription with two_phase"));
-        }
-        if !state.all_speak(FIRST_PROTOCOL) {
-            return Err(not_ready("subscriptions cannot be created until all nodes are upgraded"));
         }
         let publisher = Publisher::new(connection, name)?;
         let mut subscription = Subscription {

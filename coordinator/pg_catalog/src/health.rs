@@ -13,7 +13,7 @@ use partition::replicas::copies;
 use rpc::error::Named;
 use rpc::host_api::{MemberStatus, Obstacle, Replica, ReplicaStatus, Rumour};
 use rpc::maintenance_api::GraphPhase;
-use rpc::statistics::{EXPIRY_PROTOCOL, StatisticsCall};
+use rpc::statistics::StatisticsCall;
 use tokio::time::Instant;
 use txn::coordinator::Coordinator;
 use txn::replicas::Survey;
@@ -359,7 +359,7 @@ async fn of_streams(coordinator: &Coordinator, state: &CatalogState) -> Vec<Prob
 }
 
 async fn failing_expiry(coordinator: &Coordinator, state: &CatalogState) -> Vec<Problem> {
-    if state.expiring_tables().next().is_none() || !state.all_speak(EXPIRY_PROTOCOL) {
+    if state.expiring_tables().next().is_none() || !state.is_upgraded() {
         return Vec::new();
     }
     let failing = coordinator.cluster_statistics(StatisticsCall::Expiry).await.failing_expiry;

@@ -5,7 +5,6 @@ mod pins;
 
 use std::sync::Arc;
 
-use catalog::objects::placements::FIRST_PROTOCOL;
 use catalog::objects::rebalancing::{PlanId, PlanState};
 use catalog::objects::{PartitionMap, Table};
 use catalog::partition_value;
@@ -45,10 +44,6 @@ pub(crate) async fn call(
     }
     let (state, directory) = (coordinator.state_for_plans().await?, coordinator.directory.as_ref());
     let (mut more, mut is_awaited) = (None, matches!(name, "split_partition" | "merge_partitions"));
-    let is_new = name.starts_with("place_") || name.ends_with("_key");
-    if is_new || matches!(name, "plan_layout" | "undo_plan") {
-        state.require_protocol(FIRST_PROTOCOL, &format!("partita.{name}"))?;
-    }
     let draft = match name {
         "move_partition" => {
             planning::move_partition(&state, directory, partition(0)?, worker(1)?).await
@@ -61,7 +56,7 @@ pub(crate) async fn call(
         "plan_rebalance" => planning::rebalance(&state, directory).await,
         "plan_layout" => layouts::propose(system, coordinator, &state).await,
         "undo_plan" => coordinator.inverse_of(plan()?).await,
-        _ if is_new => {
+        _ if name.starts_with("place_") || name.ends_with("_key") => {
             is_awaited = true;
             let pinned = pins::plan(system, coordinator, &state, name, args).await;
             pinned.map(|(draft, change)| {

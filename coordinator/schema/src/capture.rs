@@ -16,7 +16,6 @@ use common::ids::{GroupId, Oid, RelationId};
 use common::row::encode_row;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use rpc::stream_api::DESCRIBED_TYPES_PROTOCOL;
 
 use crate::notes::{
     Note, NotedColumn, NotedPublication, NotedRelation, NotedTable, NotedType, Truncation,
@@ -165,7 +164,7 @@ fn relation_of(state: &CatalogState, table: &Table) -> NotedRelation {
 fn types_of(state: &CatalogState, table: &Table) -> Vec<NotedType> {
     let named = |column: &Column| NotedType::of(column.ty, state.user_types());
     let types: Vec<NotedType> = table.visible_columns().filter_map(named).collect();
-    if types.is_empty() || state.all_speak(DESCRIBED_TYPES_PROTOCOL) { types } else { Vec::new() }
+    if types.is_empty() || state.is_upgraded() { types } else { Vec::new() }
 }
 
 fn has_column_list(membership: &Membership) -> bool {

@@ -40,8 +40,8 @@ static NUMBERS: AtomicU64 = AtomicU64::new(1);
 pub struct NotedTable {
     pub relation: NotedRelation,
     pub publications: Vec<NotedPublication>,
-    /// Those of its columns' types that are not built in. Notes from before
-    /// [`rpc::stream_api::DESCRIBED_TYPES_PROTOCOL`] lack the field, and older nodes refuse it.
+    /// Those of its columns' types that are not built in. Notes from before format 15 lack the
+    /// field, and older nodes refuse it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub types: Vec<NotedType>,
 }

@@ -431,7 +431,7 @@ impl CatalogView for SchemaView {
             RowSource::Tree(table) => TableTree::source(&table),
             _ => return None,
         };
-        let sample = source_as_provider(&SampledTable::source(&whole, &self.state)?).ok()?;
+        let sample = source_as_provider(&SampledTable::source(&whole)?).ok()?;
         Some(provider(RowSource::Provider(sample)))
     }
 

@@ -25,7 +25,7 @@ use common::ids::GroupId;
 use common::simulation::{self, InjectedBug};
 use common::sqlstate::SqlState;
 use parking_lot::Mutex;
-use rpc::advisory_api::{AdvisoryCall, AdvisoryReply, AdvisoryRequest, FIRST_PROTOCOL};
+use rpc::advisory_api::{AdvisoryCall, AdvisoryReply, AdvisoryRequest};
 use rpc::beat::beat;
 use rpc::coordinator_api::SessionLock;
 use rpc::locks::{AdvisoryKey, LockMode, LockWait, WaitLimit};
@@ -572,9 +572,7 @@ async fn ask_keeper(
     call: AdvisoryCall,
 ) -> Result<AdvisoryReply, Report> {
     let keeper = keeper(coordinator)?;
-    if coordinator.all_speak(FIRST_PROTOCOL)
-        && !simulation::has_bug(InjectedBug::AdvisoryLocksUnreported)
-    {
+    if coordinator.is_upgraded() && !simulation::has_bug(InjectedBug::AdvisoryLocksUnreported) {
         let (name, address) = (&coordinator.options.name, coordinator.options.address.clone());
         let request = AdvisoryRequest { coordinator: name.clone(), address, serial, call };
         return keeper.advisory(request).await;

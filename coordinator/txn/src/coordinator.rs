@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -204,8 +204,6 @@ pub struct Coordinator {
     public: ArcSwap<CatalogState>,
     /// Whether that state, or an earlier one, has a replicated group. Every statement asks.
     has_replicated_groups: AtomicBool,
-    /// [`CatalogState::protocol`] of that state.
-    protocol: AtomicU32,
     /// [`CatalogState::snapshots_spare_oracle`] of that state.
     spares_oracle: AtomicBool,
     oracle: Arc<LocalOracle>,
@@ -261,7 +259,6 @@ impl Coordinator {
             sequences: Sequences::default(),
             schema_changes: Mutex::default(),
             has_replicated_groups: AtomicBool::new(is_any_replicated(&public)),
-            protocol: AtomicU32::new(public.protocol()),
             public: ArcSwap::new(public),
             sessions: Mutex::default(),
             pids: tokio::sync::Mutex::new(0..0),
@@ -282,7 +279,6 @@ impl Coordinator {
         self.stale_reads.schema_changed_by(&current);
         self.has_replicated_groups.fetch_or(is_any_replicated(&current), Ordering::Relaxed);
         self.log_min_duration.store(log_min_duration(&current), Ordering::Relaxed);
-        self.protocol.store(current.protocol(), Ordering::Relaxed);
         self.spares_oracle.store(current.snapshots_spare_oracle(), Ordering::Relaxed);
         let public = current.public_after(&public);
         self.public.store(Arc::clone(&public));
@@ -299,16 +295,14 @@ impl Coordinator {
         self.has_replicated_groups.load(Ordering::Relaxed)
     }
 
-    /// Whether every worker speaks that version of the protocol.
-    pub(crate) fn all_speak(&self, protocol: u32) -> bool {
-        self.protocol.load(Ordering::Relaxed) >= protocol
+    /// Whether the newest known state [is upgraded](CatalogState::is_upgraded).
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.cache.peek().is_upgraded()
     }
 
     /// Whether a group's leader is on another node, and can run a statement whole.
     pub fn sends_statements_to(&self, group: GroupId) -> bool {
-        self.runs_raft(group)
-            && !self.directory.is_local(group)
-            && self.all_speak(rpc::row_change::FIRST_PROTOCOL)
+        self.runs_raft(group) && !self.directory.is_local(group)
     }
 
     /// A timestamp: a snapshot that sees every commit that was acknowledged before this call.

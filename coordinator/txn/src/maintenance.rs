@@ -29,7 +29,6 @@ use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, RelationId};
 use futures::future::try_join_all;
 use rpc::coordinator_api::StatementInfo;
-use rpc::error::is_unknown_call;
 use rpc::maintenance_api::{GraphStatus, MaintenanceReply, MaintenanceRequest};
 
 use crate::coordinator::Coordinator;
@@ -78,15 +77,8 @@ impl Coordinator {
         relation: RelationId,
     ) -> Result<(), Report> {
         let calls = owners(state, [relation]).into_iter().map(|group| async move {
-            match self
-                .leader(group)?
-                .maintenance(MaintenanceRequest::AwaitUsers { version: state.version(), relation })
-                .await
-            {
-                // A worker of the last release cannot be asked.
-                Err(error) if !is_unknown_call(&error) => Err(error),
-                _ => Ok(()),
-            }
+            let request = MaintenanceRequest::AwaitUsers { version: state.version(), relation };
+            self.leader(group)?.maintenance(request).await
         });
         try_join_all(calls).await.map(drop)
     }

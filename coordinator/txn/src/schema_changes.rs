@@ -370,8 +370,11 @@ impl SchemaChanges {
     ) -> Result<(), Report> {
         let holders = locks.lock_holders();
         // The locks of names and objects only spare conflicts that the catalog would find itself.
-        let needs_hold =
-            self.changes.lock().has_locked_table && !changes.is_empty() && !holders.is_empty();
+        // Version 0.1.0 never discards prepared changes that have no participants.
+        let needs_hold = self.coordinator.is_upgraded()
+            && self.changes.lock().has_locked_table
+            && !changes.is_empty()
+            && !holders.is_empty();
         let publishing = async {
             if needs_hold {
                 self.prepare(Vec::new(), changes).await?;

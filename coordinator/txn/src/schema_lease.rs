@@ -5,8 +5,7 @@
 //! coordinator has reported its version or lost its lease. So a statement only reads the clock; one
 //! that finds the lease expired asks the catalog itself.
 //!
-//! The coordinator of `partita start` is the only one, and needs no lease. Nor are there leases
-//! until all nodes speak protocol 6.
+//! The coordinator of `partita start` is the only one, and needs no lease.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::coordinator::{CATALOG_WAIT, Coordinator};
 
-const FIRST_PROTOCOL: u32 = 6;
 /// Between renewals while the catalog does not change.
 const RENEWAL_PAUSE: Duration = REPORT;
 /// After a call that has failed.
@@ -51,8 +49,7 @@ pub async fn keep_schema_lease(coordinator: Arc<Coordinator>, stop: Cancellation
     let renewing = async {
         loop {
             versions.mark_unchanged();
-            let has_failed =
-                coordinator.uses_schema_leases() && coordinator.renew_schema_lease().await.is_err();
+            let has_failed = coordinator.renew_schema_lease().await.is_err();
             tokio::select! {
                 biased;
                 Ok(()) = versions.changed() => {}
@@ -64,10 +61,6 @@ pub async fn keep_schema_lease(coordinator: Arc<Coordinator>, stop: Cancellation
 }
 
 impl Coordinator {
-    fn uses_schema_leases(&self) -> bool {
-        !self.options.address.is_empty() && self.cache.current().all_speak(FIRST_PROTOCOL)
-    }
-
     /// Whether this coordinator is sure to know every acknowledged change.
     pub fn knows_schema(&self) -> bool {
         self.options.address.is_empty()
@@ -76,7 +69,7 @@ impl Coordinator {
 
     /// Whether statements must renew the lease before they use the schema.
     pub fn has_lost_schema_lease(&self) -> bool {
-        !self.knows_schema() && self.uses_schema_leases()
+        !self.knows_schema()
     }
 
     /// Afterwards, this coordinator knows every change from before the call, even if the answer
@@ -118,7 +111,7 @@ impl Coordinator {
     /// Waits until no coordinator serves without the `changes` of that version. It cannot fail: if
     /// the catalog does not answer, all earlier leases run out meanwhile.
     pub(crate) async fn await_coordinators(&self, version: CatalogVersion, changes: &[Change]) {
-        if !changes.iter().any(concerns_statements) || !self.uses_schema_leases() {
+        if !changes.iter().any(concerns_statements) || self.options.address.is_empty() {
             return;
         }
         let asking = async {

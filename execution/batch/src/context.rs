@@ -140,7 +140,6 @@ impl Reader<'_> {
                 _ => None,
             })
         });
-        // A group of an older release does not know the call.
         let all: Option<Vec<_>> = try_join_all(asked).await.ok()?.into_iter().collect();
         all.map(|all| all.concat())
     }

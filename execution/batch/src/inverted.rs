@@ -31,9 +31,6 @@ use partition::key::{KeyColumn, KeySchema};
 
 pub use search::{Operand, Relation, Search, Sought};
 
-/// The first version of the rpc protocol whose workers maintain tokens with positions.
-pub const POSITIONS_PROTOCOL: u32 = 7;
-
 /// The most columns of a scope.
 const SCOPE_MAX: usize = 3;
 /// A longer position is truncated.
@@ -75,8 +72,8 @@ pub fn is_inverted(index: &Index) -> bool {
 
 /// The key with which an index can be inverted, if that serves it better than the order that it
 /// may have.
-pub fn key_for(table: &Table, index: &Index, allows_positions: bool) -> Option<KeySchema> {
-    let columns = columns_with_tokens(table, index, allows_positions);
+pub fn key_for(table: &Table, index: &Index) -> Option<KeySchema> {
+    let columns = columns_with_tokens(table, index, true);
     let can_be_inverted = matches!(index.method.as_deref(), Some("gin" | "gist" | "spgist"))
         && index.scope == IndexScope::Local
         && columns.iter().any(|column| !index.is_ordered || column.kind.is_scoped());
@@ -84,7 +81,7 @@ pub fn key_for(table: &Table, index: &Index, allows_positions: bool) -> Option<K
     let is_new = |column: &SearchedColumn| {
         column.kind == Kind::Array || !column.kind.predates_positions(column.ty)
     };
-    let has_positions = allows_positions && columns.iter().any(is_new);
+    let has_positions = columns.iter().any(is_new);
     let types = [Scalar::Int8].into_iter().chain(has_positions.then_some(Scalar::Bytea));
     can_be_inverted.then(|| key_of(types.map(SqlType::from)))
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
-use catalog::state::CatalogState;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
@@ -25,23 +24,16 @@ use crate::exec::scan::ScanExec;
 use crate::optimizer::simplify::computed;
 use crate::scan::{AccessPath, ScanSpec};
 
-/// Workers of earlier protocols do not know [`AccessPath::Sample`].
-const FIRST_PROTOCOL: u32 = 7;
-
 /// See the module.
 #[derive(Debug)]
 pub struct SampledTable(Arc<dyn TableProvider>);
 
 impl SampledTable {
-    /// `None` unless the source is a stored table, and all workers can sample it.
-    pub fn source(
-        whole: &Arc<dyn TableSource>,
-        catalog: &CatalogState,
-    ) -> Option<Arc<dyn TableSource>> {
+    /// `None` unless the source is a stored table.
+    pub fn source(whole: &Arc<dyn TableSource>) -> Option<Arc<dyn TableSource>> {
         let whole = source_as_provider(whole).ok()?;
         let is_stored = whole.is::<PartitaTable>() || whole.is::<TableTree>();
-        (is_stored && catalog.all_speak(FIRST_PROTOCOL))
-            .then(|| provider_as_source(Arc::new(Self(whole))))
+        is_stored.then(|| provider_as_source(Arc::new(Self(whole))))
     }
 }
 

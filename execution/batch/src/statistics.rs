@@ -32,7 +32,6 @@ use datafusion::error::{DataFusionError, Result};
 use futures::future::join_all;
 use rpc::directory::WorkerDirectory;
 use rpc::statistics::Analyses;
-use rpc::worker_api::Share;
 use tokio::sync::Semaphore;
 
 pub use self::columns::ColumnStatistics;
@@ -171,9 +170,6 @@ impl Statistics {
         };
         let tables = Arc::new(sized.into_iter().map(sample).collect());
         let exchanges = is_large
-            && catalog
-                .hosts()
-                .all(|host| host.is_removed || host.protocol >= Share::FIRST_PROTOCOL)
             && (joins.large_rows == 0
                 || catalog.live_groups().any(|group| !context.directory.is_local(group.id)));
         PlanStatistics {

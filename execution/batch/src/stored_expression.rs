@@ -4,7 +4,7 @@
 //! row>`. The catalog keeps that code beside the definition.
 
 mod code;
-mod format_1;
+mod legacy;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -59,7 +59,7 @@ pub fn encode(expr: &Expr) -> Result<Bytes, Report> {
 pub fn decode(code: &[u8]) -> Result<Expr, Report> {
     let expr = match code {
         [RowComputation::CODE_MARK, steps @ ..] => code::decode(steps),
-        old => format_1::decode(old),
+        old => legacy::decode(old),
     };
     expr.map_err(|e| Report::internal(format!("an index's expression cannot be read: {e}")))
 }

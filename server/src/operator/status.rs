@@ -5,9 +5,11 @@ use super::session::{Session, show};
 use crate::arguments::ConnectionArguments;
 use crate::error::ServerError;
 
-/// During a rolling upgrade, an older node lacks the figures for all databases.
-const HAS_TOTALS: &str = "SELECT 1 FROM pg_catalog.pg_attribute WHERE attrelid = \
-                          'partita.workers'::regclass AND attname = 'total_bytes'";
+const NODES: &str = "SELECT w.worker, w.health, w.address, w.sql_address, concat_ws('/', \
+    nullif(w.region, ''), nullif(w.zone, '')), coalesce(r.leads, 0), coalesce(r.copies, 0), \
+    w.total_partitions, pg_size_pretty(w.total_bytes), w.requests_per_s FROM partita.workers w \
+    LEFT JOIN (SELECT worker, count(*) FILTER (WHERE role = 'leader') AS leads, count(*) AS copies \
+    FROM partita.replicas GROUP BY 1) r ON r.worker = w.worker ORDER BY 1";
 const NODE_TITLES: [&str; 10] = [
     "worker",
     "health",
@@ -29,7 +31,7 @@ const PLANS: &str = "SELECT plan, state, floor(progress * 100) || ' %', pg_size_
 pub(crate) async fn run(connection: &ConnectionArguments) -> Result<(), ServerError> {
     let session = Session::connect(connection).await?;
     let (nodes, problems, plans) =
-        (nodes(&session).await?, session.rows(PROBLEMS).await?, session.rows(PLANS).await?);
+        (session.rows(NODES).await?, session.rows(PROBLEMS).await?, session.rows(PLANS).await?);
     let sections = [
         table(&NODE_TITLES, &nodes, "There are no workers."),
         table(&["problem", ""], &problems, "The cluster is healthy."),
@@ -41,24 +43,6 @@ pub(crate) async fn run(connection: &ConnectionArguments) -> Result<(), ServerEr
     ];
     show(&sections.join("\n"))?;
     if problems.is_empty() { Ok(()) } else { Err(ServerError::Unhealthy) }
-}
-
-async fn nodes(session: &Session) -> Result<Vec<Vec<String>>, ServerError> {
-    let prefix = if session.rows(HAS_TOTALS).await?.is_empty() {
-        show("This node is of an older release: partitions and sizes are of one database.\n")?;
-        ""
-    } else {
-        "total_"
-    };
-    let sql = format!(
-        "SELECT w.worker, w.health, w.address, w.sql_address, concat_ws('/', nullif(to_jsonb(w) ->> 'region', ''), nullif(w.zone, '')), \
-         coalesce(r.leads, 0), \
-         coalesce(r.copies, 0), w.{prefix}partitions, pg_size_pretty(w.{prefix}bytes), \
-         w.requests_per_s FROM partita.workers w LEFT JOIN (SELECT worker, count(*) FILTER (WHERE \
-         role = 'leader') AS leads, count(*) AS copies FROM partita.replicas GROUP BY 1) r ON \
-         r.worker = w.worker ORDER BY 1"
-    );
-    session.rows(&sql).await
 }
 
 fn table(titles: &[&str], rows: &[Vec<String>], none: &str) -> String {

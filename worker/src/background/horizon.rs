@@ -10,7 +10,6 @@ use common::ids::Timestamp;
 use rpc::beat::{REPORT, before_beat};
 use rpc::catalog_api::{Decisions, Undecided};
 use rpc::error::is_unknown_call;
-use rpc::worker_api::OUTCOMES_PROTOCOL;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
@@ -54,8 +53,7 @@ async fn report_decisions(
     up_to: Timestamp,
     undecided: Undecided,
 ) -> Result<Decisions, Report> {
-    let is_upgraded = core.cache.current().all_speak(OUTCOMES_PROTOCOL);
-    if is_upgraded {
+    if core.cache.current().is_upgraded() {
         match core.catalog.exchange_decisions(core.id, up_to, undecided).await {
             Err(error) if is_unknown_call(&error) => {}
             answer => return answer,

@@ -10,20 +10,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use common::error::Report;
-use common::sqlstate::SqlState;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::Instant as _;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use rpc::beat::beat;
 
 use super::Replica;
 use crate::clock::Instant;
 use crate::contacts::Contacts;
 use crate::network::{ANSWER_WAIT, HeartbeatReply, Message};
-use crate::raft::{LeaderId, Membership, Peer, Types, Vote, is_majority};
-use crate::timing::{HEARTBEAT, PROMISE_MAX, PROMISE_MIN, lease};
+use crate::raft::{LeaderId, Membership, Peer, is_majority};
+use crate::timing::{HEARTBEAT, PROMISE_MAX, lease};
 
 /// One in so many heartbeats is accompanied by one of Raft's: while a member may not know of a
 /// commit, and otherwise. Raft takes no entries without answers to its own messages.
@@ -91,22 +88,12 @@ impl Replica {
             let contacts = self.links.contacts.borrow();
             (!contacts.is_muted).then(|| contacts.latency(to).promise())
         };
-        let mut sent = Instant::now();
+        let sent = Instant::now();
         let reply = if to == self.key.id.0 {
             self.answer_heartbeat(leader, promise)
         } else {
             let message = Message::Heartbeat { leader, promise };
-            match self.links.send(to, &peer, &message, ANSWER_WAIT).await {
-                // A node of protocol 5 cannot decode it.
-                Err(error) if error.sqlstate == SqlState::DATA_CORRUPTED => {
-                    sent = Instant::now();
-                    let has_promised =
-                        promise.is_some() && self.append_nothing(leader, to, &peer).await.ok()?;
-                    let promised = has_promised.then_some(PROMISE_MIN);
-                    HeartbeatReply { promised, sync: Duration::ZERO, applied: None }
-                }
-                reply => reply.ok()?,
-            }
+            self.links.send(to, &peer, &message, ANSWER_WAIT).await.ok()?
         };
         self.links.contacts.send_modify(|contacts| {
             if let Some(contact) = contacts.members.get_mut(&to) {
@@ -117,19 +104,6 @@ impl Replica {
             }
         });
         Some(reply)
-    }
-
-    /// The heartbeat of protocol 5. Returns whether the member follows this leader.
-    async fn append_nothing(&self, leader: LeaderId, to: u64, peer: &Peer) -> Result<bool, Report> {
-        let message = Message::Append(AppendEntriesRequest {
-            vote: Vote::new_committed(leader.term, leader.node_id),
-            prev_log_id: None,
-            entries: Vec::new(),
-            leader_commit: None,
-        });
-        let response: AppendEntriesResponse<Types> =
-            self.links.send(to, peer, &message, ANSWER_WAIT).await?;
-        Ok(response.is_success())
     }
 
     pub(super) fn answer_heartbeat(

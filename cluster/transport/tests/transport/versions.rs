@@ -1,16 +1,12 @@
 //! Nodes of other protocol versions, played by a second implementation of the wire format.
 
-use std::convert::Infallible;
-use std::future::Ready;
+use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{GroupId, TransactionId, WorkerId};
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
+use prost::Message;
 use rpc::PROTOCOL;
 use rpc::calls::{WorkerCall, WorkerReply};
 use rpc::error::REFUSED;
@@ -18,20 +14,18 @@ use rpc::host_api::Addressee;
 use rpc::worker_api::{Answer, PrepareOutcome, WorkerApi};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::codegen::{Service, http};
-use tonic::transport::server::TcpIncoming;
-use tonic::transport::{Certificate, Endpoint, Identity, Server, ServerTlsConfig};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::transport::Endpoint;
+use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
-use transport::{Credentials, STATED_PROTOCOL};
 
 use crate::fakes::CLUSTER;
 use crate::host::worker_client;
 use crate::{Node, member};
 
-const CALLS: &str = "/partita.Node/Calls";
+const MAGIC: [u8; 8] = *b"\0partita";
+/// The version that a node of release 0.1.0 states.
+const LAST_RELEASE: u32 = 6;
 
 /// A packet, or an envelope without a body.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -78,23 +72,48 @@ pub(crate) fn worker_request(to: Addressee, call: WorkerCall) -> Bytes {
     rmp_serde::to_vec_named(&Call::Worker { to, call }).unwrap().into()
 }
 
-/// Sends packets to a method of a new node, and leaves the stream open.
-async fn send(path: &'static str, packets: Vec<Packet>) -> Streaming<Packet> {
-    let node = Node::start(Some(Arc::default()), None).await;
-    let mut grpc = tonic::client::Grpc::new(
-        Endpoint::from_shared(format!("http://{}", node.address)).unwrap().connect().await.unwrap(),
-    );
+/// One end of a stream of calls.
+struct Socket(TcpStream);
+
+impl Socket {
+    async fn open(mut stream: TcpStream, mut magic: [u8; 8]) -> Self {
+        stream.write_all(&magic).await.unwrap();
+        stream.read_exact(&mut magic).await.unwrap();
+        assert_eq!(magic, MAGIC);
+        Self(stream)
+    }
+
+    async fn connect(node: &Node) -> Self {
+        Self::open(TcpStream::connect(&node.address).await.unwrap(), MAGIC).await
+    }
+
+    async fn send(&mut self, packet: Packet) -> io::Result<()> {
+        let bytes = packet.encode_to_vec();
+        self.0.write_u32(bytes.len() as u32).await?;
+        self.0.write_all(&bytes).await
+    }
+
+    async fn receive(&mut self) -> io::Result<Packet> {
+        let mut bytes = vec![0; self.0.read_u32().await? as usize];
+        self.0.read_exact(&mut bytes).await?;
+        Ok(Packet::decode(&bytes[..]).unwrap())
+    }
+
+    async fn exchange(&mut self, packet: Packet) -> io::Result<Packet> {
+        self.send(packet).await?;
+        self.receive().await
+    }
+}
+
+/// Sends a greeting to a method of gRPC, and returns the first answer.
+async fn greet_over_grpc(node: &Node, path: &'static str, stated: u32) -> Result<Packet, Status> {
+    let endpoint = Endpoint::from_shared(format!("http://{}", node.address)).unwrap();
+    let mut grpc = tonic::client::Grpc::new(endpoint.connect().await.unwrap());
     grpc.ready().await.unwrap();
-    let packets = futures::stream::iter(packets);
-    let packets = if path == CALLS {
-        packets.chain(futures::stream::pending()).boxed()
-    } else {
-        packets.boxed()
-    };
-    grpc.streaming(Request::new(packets), PathAndQuery::from_static(path), ProstCodec::default())
-        .await
-        .unwrap()
-        .into_inner()
+    let request = Request::new(Packet::greeting(stated));
+    let codec = ProstCodec::<Packet, Packet>::default();
+    let answers = grpc.server_streaming(request, PathAndQuery::from_static(path), codec).await?;
+    Ok(answers.into_inner().message().await?.unwrap())
 }
 
 fn prepare_outcome_of() -> Packet {
@@ -107,12 +126,14 @@ fn prepare_outcome_of() -> Packet {
 }
 
 #[tokio::test]
-async fn callers_from_version_5_to_the_next_are_served() {
-    for version in 5..=PROTOCOL + 1 {
-        let mut answers = send(CALLS, vec![Packet::greeting(version), prepare_outcome_of()]).await;
-        // The highest that a node of version 5 accepts.
-        assert_eq!(answers.message().await.unwrap(), Some(Packet::greeting(6)));
-        let Frame { id, kind, data } = answers.message().await.unwrap().unwrap().frames.remove(0);
+async fn callers_from_the_last_release_to_the_next_are_served() {
+    let node = Node::start(Some(Arc::default()), None).await;
+    for stated in [LAST_RELEASE, PROTOCOL, PROTOCOL + 1] {
+        let mut socket = Socket::connect(&node).await;
+        let greeting = socket.exchange(Packet::greeting(stated)).await.unwrap();
+        assert_eq!(greeting, Packet::greeting(PROTOCOL));
+        let mut answer = socket.exchange(prepare_outcome_of()).await.unwrap();
+        let Frame { id, kind, data } = answer.frames.remove(0);
         assert!(matches!(
             (id, kind, rmp_serde::from_slice(&data).unwrap()),
             (7, 0, WorkerReply::PrepareOutcomeOf(PrepareOutcome::Decided(_)))
@@ -122,179 +143,81 @@ async fn callers_from_version_5_to_the_next_are_served() {
 
 #[tokio::test]
 async fn callers_of_other_versions_get_the_reason_for_the_refusal() {
+    let node = Node::start(Some(Arc::default()), None).await;
+    let speaks = format!("the called node speaks protocol version {PROTOCOL}");
     // Version 1 does not state its number.
-    for (stated, version) in [(0, 1), (2, 2), (PROTOCOL + 2, PROTOCOL + 2)] {
-        for path in [CALLS, "/partita.Node/Call", "/partita.Node/Stream"] {
-            let answers: Vec<_> = send(path, vec![Packet::greeting(stated), prepare_outcome_of()])
-                .await
-                .try_collect()
-                .await
-                .unwrap();
-            let [answer] = &answers[..] else { panic!("{answers:?}") };
+    for (stated, version) in [(0, 1), (5, 5), (PROTOCOL + 2, PROTOCOL + 2)] {
+        let mut socket = Socket::connect(&node).await;
+        for answer in [
+            socket.exchange(Packet::greeting(stated)).await.unwrap(),
+            greet_over_grpc(&node, "/partita.Node/Stream", stated).await.unwrap(),
+        ] {
             let error: Report = rmp_serde::from_slice(&answer.error).unwrap();
-            assert_eq!(
-                error.message,
-                format!(
-                    "the called node speaks protocol version {PROTOCOL}, not version {version}"
-                )
-            );
-            assert_eq!(answer.protocol, STATED_PROTOCOL);
+            assert_eq!(error.message, format!("{speaks}, not version {version}"));
+            assert_eq!(answer.protocol, PROTOCOL);
         }
+        assert!(socket.exchange(prepare_outcome_of()).await.is_err());
+    }
+    for (path, stated) in [("/partita.Node/Call", 0), ("/partita.Node/Calls", 5)] {
+        let status = greet_over_grpc(&node, path, stated).await.unwrap_err();
+        assert_eq!(status.code(), Code::FailedPrecondition);
+        assert_eq!(status.message(), format!("{speaks}, and none before {}", PROTOCOL - 1));
     }
 }
 
 #[tokio::test]
 async fn an_unreadable_request_fails_alone_and_an_unknown_frame_ends_the_stream() {
-    let mut answers = send(
-        CALLS,
-        vec![
-            Packet::greeting(PROTOCOL),
-            Packet::of(1, 0, Bytes::from_static(b"noise")),
-            prepare_outcome_of(),
-        ],
-    )
-    .await;
-    let mut kinds = Vec::new();
-    while kinds.len() < 2 {
-        kinds.extend(
-            answers
-                .message()
-                .await
-                .unwrap()
-                .unwrap()
-                .frames
-                .iter()
-                .map(|frame| (frame.id, frame.kind)),
-        );
-    }
-    kinds.sort_unstable();
-    assert_eq!(kinds, [(1, 1), (7, 0)]);
-    let answers =
-        send(CALLS, vec![Packet::greeting(PROTOCOL), Packet::of(1, 99, Bytes::new())]).await;
-    assert_eq!(
-        answers.try_collect::<Vec<_>>().await.unwrap_err().code(),
-        tonic::Code::InvalidArgument
-    );
-}
-
-#[tokio::test]
-async fn a_socket_carries_the_same_packets_after_their_lengths() {
     let node = Node::start(Some(Arc::default()), None).await;
-    let (mut socket, mut magic) = (TcpStream::connect(&node.address).await.unwrap(), *b"\0partita");
-    socket.write_all(&magic).await.unwrap();
-    socket.read_exact(&mut magic).await.unwrap();
-    assert_eq!(&magic, b"\0partita");
-    let mut exchange = async |packet: Packet| {
-        let bytes = prost::Message::encode_to_vec(&packet);
-        socket.write_u32(bytes.len() as u32).await?;
-        socket.write_all(&bytes).await?;
-        let mut answer = vec![0; socket.read_u32().await? as usize];
-        socket.read_exact(&mut answer).await?;
-        std::io::Result::Ok(<Packet as prost::Message>::decode(&answer[..]).unwrap())
-    };
-    assert_eq!(exchange(Packet::greeting(PROTOCOL)).await.unwrap(), Packet::greeting(6));
+    let mut socket = Socket::connect(&node).await;
+    socket.exchange(Packet::greeting(PROTOCOL)).await.unwrap();
     let ping = Packet::of(0, 6, Bytes::new());
-    assert_eq!(exchange(ping.clone()).await.unwrap(), ping);
-    assert_eq!(exchange(prepare_outcome_of()).await.unwrap().frames[0].id, 7);
-    assert!(exchange(Packet::of(1, 99, Bytes::new())).await.is_err());
+    assert_eq!(socket.exchange(ping.clone()).await.unwrap(), ping);
+    let noise = Packet::of(1, 0, Bytes::from_static(b"noise"));
+    for (request, expected) in [(noise, (1, 1)), (prepare_outcome_of(), (7, 0))] {
+        let answer = socket.exchange(request).await.unwrap();
+        assert_eq!((answer.frames[0].id, answer.frames[0].kind), expected);
+    }
+    assert!(socket.exchange(Packet::of(1, 99, Bytes::new())).await.is_err());
 }
 
-/// A node of that version, which answers every call with a prepare outcome.
-#[derive(Clone)]
-struct OtherNode(u32);
-
-impl tonic::server::StreamingService<Packet> for OtherNode {
-    type Response = Packet;
-    type ResponseStream = BoxStream<'static, Result<Packet, Status>>;
-    type Future = Ready<Result<Response<Self::ResponseStream>, Status>>;
-
-    fn call(&mut self, request: Request<Streaming<Packet>>) -> Self::Future {
-        let (version, reply) = (
-            self.0,
-            Bytes::from(
-                rmp_serde::to_vec_named(&WorkerReply::PrepareOutcomeOf(PrepareOutcome::Forbidden))
-                    .unwrap(),
-            ),
-        );
-        let answer = move |packet: Packet| {
-            packet
-                .frames
-                .first()
-                .map_or(Packet::greeting(version), |call| Packet::of(call.id, 0, reply.clone()))
+/// Plays a node that states this version, and answers every call with a prepare outcome.
+async fn answer_as(stream: TcpStream, magic: [u8; 8], stated: u32) {
+    let mut socket = Socket::open(stream, magic).await;
+    let reply = WorkerReply::PrepareOutcomeOf(PrepareOutcome::Forbidden);
+    let reply = Bytes::from(rmp_serde::to_vec_named(&reply).unwrap());
+    while let Ok(packet) = socket.receive().await {
+        let answer = match packet.frames.first() {
+            Some(call) => Packet::of(call.id, 0, reply.clone()),
+            None => Packet::greeting(stated),
         };
-        let answers = request.into_inner().map_ok(answer).boxed();
-        std::future::ready(if version < 3 {
-            Err(Status::unimplemented("no such method"))
-        } else {
-            Ok(Response::new(answers))
-        })
+        _ = socket.send(answer).await;
     }
 }
 
-impl Service<http::Request<Body>> for OtherNode {
-    type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let node = self.clone();
-        Box::pin(async move {
-            Ok(tonic::server::Grpc::new(ProstCodec::<Packet, Packet>::default())
-                .streaming(node, request)
-                .await)
-        })
-    }
-}
-
-async fn call_a_node_of(version: u32) -> Answer<PrepareOutcome> {
+async fn call_a_node_of(magic: [u8; 8], stated: u32) -> Answer<PrepareOutcome> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = worker_client(WorkerId(3), &listener.local_addr().unwrap().to_string(), &member());
-    common::tasks::spawn(
-        "other",
-        Server::builder().serve_with_incoming(OtherNode(version), TcpIncoming::from(listener)),
-    );
+    common::tasks::spawn("other", async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            common::tasks::spawn("connection", answer_as(stream, magic, stated));
+        }
+    });
     client.prepare_outcome_of(TransactionId(1)).await
 }
 
 #[tokio::test]
 async fn only_nodes_of_compatible_versions_are_called() {
-    assert_eq!(call_a_node_of(5).await, Ok(PrepareOutcome::Forbidden));
-    assert_eq!(call_a_node_of(PROTOCOL).await, Ok(PrepareOutcome::Forbidden));
-    assert_eq!(call_a_node_of(PROTOCOL + 1).await, Ok(PrepareOutcome::Forbidden));
-    for (version, named) in
-        [(2, "2 or older".to_owned()), (PROTOCOL + 2, (PROTOCOL + 2).to_string())]
-    {
-        let error = call_a_node_of(version).await.unwrap_err();
-        assert!(error.sqlstate == REFUSED && error.retryable, "{error:?}");
-        assert!(
-            error.message.ends_with(&format!(
-                "speaks protocol version {named}, this one version {PROTOCOL}"
-            )),
-            "{error}"
-        );
+    for stated in [LAST_RELEASE, PROTOCOL, PROTOCOL + 1] {
+        assert_eq!(call_a_node_of(MAGIC, stated).await, Ok(PrepareOutcome::Forbidden));
     }
-}
+    let later = PROTOCOL + 2;
+    let error = call_a_node_of(MAGIC, later).await.unwrap_err();
+    assert!(error.sqlstate == REFUSED && error.retryable, "{error:?}");
+    let reason = format!("speaks protocol version {later}, this one version {PROTOCOL}");
+    assert!(error.message.ends_with(&reason), "{error}");
 
-#[tokio::test]
-async fn a_node_without_sockets_is_called_over_tls_too() {
-    let directory = tempfile::tempdir().unwrap();
-    crate::strangers::certificates(directory.path(), "127.0.0.1");
-    let read = |name| std::fs::read(directory.path().join(name)).unwrap();
-    let tls = ServerTlsConfig::new()
-        .identity(Identity::from_pem(read("node.crt"), read("node.key")))
-        .client_ca_root(Certificate::from_pem(read("ca.crt")));
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let credentials = Credentials::with_tls(directory.path()).unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let server = Server::builder().tls_config(tls).unwrap();
-    common::tasks::spawn(
-        "other",
-        server.serve_with_incoming(OtherNode(5), TcpIncoming::from(listener)),
-    );
-    let client = worker_client(WorkerId(3), &address, &credentials);
-    assert_eq!(client.prepare_outcome_of(TransactionId(1)).await, Ok(PrepareOutcome::Forbidden));
+    // A node of protocol 5 begins with a SETTINGS frame of HTTP/2.
+    let error = call_a_node_of([0, 0, 0, 4, 0, 0, 0, 0], 5).await.unwrap_err();
+    let reason = format!("speaks a protocol version before {}", PROTOCOL - 1);
+    assert!(error.retryable && error.message.ends_with(&reason), "{error:?}");
 }

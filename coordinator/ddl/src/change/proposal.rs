@@ -6,7 +6,6 @@
 use catalog::objects::{PartitionMap, Table};
 use catalog::state::changes::Change;
 use catalog::state::{CatalogState, check_proposed_types};
-use catalog::{format_12, format_14};
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
 use common::sqlstate::SqlState;
@@ -26,8 +25,6 @@ pub(crate) async fn propose(
     base: CatalogVersion,
     changes: &[Change],
 ) -> Result<Option<CatalogVersion>, Report> {
-    format_12::require_support(&session.state(), changes)?;
-    format_14::require_support(&session.state(), changes)?;
     check_proposed_types(changes)?;
     type_usage::check(session, &session.state(), changes)?;
     let changes = with_owners(session, &session.state(), changes);

@@ -132,9 +132,6 @@ async fn create(
     let template = copyable_template(session, &state, wanted.template.as_deref())?;
     let mut database = Database::new(Oid(0), name, &owner);
     wanted.localise(&mut database, template)?;
-    if database.collation().is_some() {
-        state.require_protocol(6, "a database with a locale")?;
-    }
     database.is_template = wanted.is_template.unwrap_or(false);
     database.allows_connections = wanted.allows_connections.unwrap_or(true);
     database.connection_limit = wanted.connection_limit.unwrap_or(-1);

@@ -25,14 +25,6 @@ use crate::lookup::descriptions::skipped_object;
 use crate::permissions::privileges::must_own;
 use crate::permissions::statement_checks::of_extension;
 
-/// The first version of the protocol whose nodes can read extensions and text search objects in the
-/// catalog.
-const FIRST_PROTOCOL: u32 = 5;
-/// The same for the extension `vector`.
-const VECTOR_PROTOCOL: u32 = 15;
-/// The same for `tsm_system_rows`.
-const SYSTEM_ROWS_PROTOCOL: u32 = 17;
-
 pub(crate) async fn execute(
     session: &mut SessionState,
     statement: &ExtensionStatement,
@@ -45,16 +37,6 @@ pub(crate) async fn execute(
                 text_search::changes(session, &context, statement).await?
             }
         };
-        if !changes.is_empty()
-            && context
-                .state
-                .hosts()
-                .any(|worker| worker.protocol < FIRST_PROTOCOL && !worker.is_removed)
-        {
-            let message = format!("{} needs all nodes to run this release", statement.tag());
-            return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_hint("Upgrade all nodes first."));
-        }
         if changes.is_empty()
             || propose(session, context.state.version(), &changes).await?.is_some()
         {
@@ -200,11 +182,8 @@ async fn create(
         return Err(Report::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     of_extension(session, name, true)?;
-    if extension == Extension::Vector {
-        context.state.require_protocol(VECTOR_PROTOCOL, "the extension vector")?;
-    }
     if extension == Extension::TsmSystemRows {
-        context.state.require_protocol(SYSTEM_ROWS_PROTOCOL, "the extension tsm_system_rows")?;
+        context.state.require_upgraded("the extension tsm_system_rows")?;
     }
     let schema = match options.iter().find(|option| option.0 == "schema") {
         Some((_, schema)) => schema_named(context, &schema.join("."))?,

@@ -48,7 +48,7 @@ impl TableBuilder<'_> {
         };
         index.name = self.constraint_name(draft.name.clone(), shown, suffix);
         let (index, map) = self.index(table, index)?;
-        let index = with_tokens(self.state, table, &index).unwrap_or(index);
+        let index = with_tokens(table, &index).unwrap_or(index);
         let index = catalog::objects::Index {
             state: if index.has_entries() || is_inverted(&index) {
                 state

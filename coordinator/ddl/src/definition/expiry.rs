@@ -4,7 +4,6 @@ use catalog::objects::{EXPIRE_AT, Table};
 use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use rpc::stream_api::FIRST_PROTOCOL;
 use schema::storage_parameters::shown::is_temporary;
 
 use crate::expression::built_in::over_row;
@@ -15,7 +14,6 @@ use crate::lookup::context::DdlContext;
 pub(crate) fn settle(context: &DdlContext, table: &mut Table) -> Result<(), Report> {
     table.hints.expiry = None;
     let Some(given) = table.expiry() else { return Ok(()) };
-    context.state.require_protocol(FIRST_PROTOCOL, "row expiry")?;
     if table.materialized.is_some() || is_temporary(&context.state, table) {
         return Err(Report::unsupported("row expiry in a materialized view or a temporary table"));
     }

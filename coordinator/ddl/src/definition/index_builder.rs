@@ -37,7 +37,6 @@ impl TableBuilder<'_> {
             !is_definition && (draft.is_ordered || Index::has_entries_by(draft.method.as_deref()));
         if has_entries && !draft.is_ordered {
             let usage = KeyUse {
-                is_unique: draft.unique,
                 method: draft.method.as_deref(),
                 is_range_partitioned: draft.clause.is_some_and(|by| by.method == Method::Range),
             };

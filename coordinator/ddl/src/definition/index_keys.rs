@@ -11,24 +11,15 @@ use partition::key::KeyColumn;
 use crate::definition::table_builder::ordered;
 use crate::expression::index_expression::collation_of;
 
-/// From this protocol on, nodes compute the sort keys of nondeterministic collations.
-const CLASSES_PROTOCOL: u32 = 6;
-/// From this one on, those of all collations.
-const SORT_KEYS_PROTOCOL: u32 = 7;
-/// From this one on, coordinators run user-defined functions for indexes that are not unique.
-pub(crate) const FUNCTIONS_PROTOCOL: u32 = 7;
-
 /// What an index needs of its keys.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyUse<'a> {
-    pub(crate) is_unique: bool,
     pub(crate) method: Option<&'a str>,
     /// Users read and write its split points, so these must be values.
     pub(crate) is_range_partitioned: bool,
 }
 
-/// Gives [`IndexColumn::classes`] to the columns that a locale sorts. While some node cannot
-/// compute them, an index does without, unless its uniqueness depends on them.
+/// Gives [`IndexColumn::classes`] to the columns that a locale sorts.
 pub(crate) fn assign_classes(
     state: &CatalogState,
     settings: &SessionSettings,
@@ -36,13 +27,12 @@ pub(crate) fn assign_classes(
     columns: &mut [IndexColumn],
     usage: KeyUse<'_>,
 ) -> Result<(), Report> {
-    let may_sort = usage.method != Some("hash")
-        && !usage.is_range_partitioned
-        && state.all_speak(SORT_KEYS_PROTOCOL);
+    let may_sort = usage.method != Some("hash") && !usage.is_range_partitioned;
     for column in columns {
         let ty = column.ty(table);
         column.classes = None;
-        if has_loose_field(ty) {
+        // Version 0.1.0 would ignore these classes, and write other keys into the same index.
+        if has_loose_field(ty) && state.is_upgraded() {
             // The fields have their own collations, and the others are in code point order.
             (column.classes, column.collator_version) = (Some(of_names()), COLLATOR_VERSION);
         }
@@ -59,15 +49,9 @@ pub(crate) fn assign_classes(
         let Some(collation) = collation.filter(|of| of.definition().locale.is_some()) else {
             continue;
         };
-        let is_wanted = if collation.definition().is_deterministic {
-            let class = column.operator_class.as_deref().unwrap_or_default();
-            may_sort && !ty.is_array && !class.ends_with("_pattern_ops")
-        } else {
-            usage.is_unique || state.all_speak(CLASSES_PROTOCOL)
-        };
-        if is_wanted {
-            let feature = "a unique key with a nondeterministic collation";
-            state.require_protocol(CLASSES_PROTOCOL, feature)?;
+        let class = column.operator_class.as_deref().unwrap_or_default();
+        let is_sorted = may_sort && !ty.is_array && !class.ends_with("_pattern_ops");
+        if is_sorted || !collation.definition().is_deterministic {
             column.classes = Some(collation);
             column.collator_version =
                 COLLATOR_VERSION + u32::from(common::fail_point::is_due("index.other_collator"));
@@ -100,7 +84,6 @@ pub(crate) fn with_current_keys(
     }
     if !index.is_ordered {
         let usage = KeyUse {
-            is_unique: index.unique,
             method: index.method.as_deref(),
             is_range_partitioned: matches!(&index.scope, IndexScope::Global { partitioning, .. }
                 if partitioning.method == PartitionMethod::Range),

@@ -1,20 +1,16 @@
 //! Which GIN, GiST and SP-GiST indexes get entries ([`batch::inverted`]).
 
-use batch::inverted::{POSITIONS_PROTOCOL, is_inverted, key_for};
+use batch::inverted::{is_inverted, key_for};
 use catalog::objects::{Index, IndexState, Table};
-use catalog::rebalance::planning::require_protocol;
-use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
 
-/// The index as it is built now, if it can be inverted or has graphs. A worker of an earlier
-/// release would not maintain the entries.
-pub(crate) fn with_tokens(state: &CatalogState, table: &Table, index: &Index) -> Option<Index> {
+/// The index as it is built now, if it can be inverted or has graphs.
+pub(crate) fn with_tokens(table: &Table, index: &Index) -> Option<Index> {
     if index.is_vector() {
         return Some(Index { state: IndexState::Building, ..index.clone() });
     }
-    let key = key_for(table, index, state.all_speak(POSITIONS_PROTOCOL))
-        .filter(|_| require_protocol(state).is_ok() && !index.calls_routines())?;
+    let key = key_for(table, index).filter(|_| !index.calls_routines())?;
     Some(Index { key, is_ordered: false, state: IndexState::Building, ..index.clone() })
 }
 
@@ -25,8 +21,6 @@ pub(crate) fn unused_warning(table: &Table, index: &Index) -> Option<Report> {
     }
     let detail = if index.calls_routines() {
         "Entries of this kind of index cannot be computed with its user-defined functions."
-    } else if key_for(table, index, true).is_some() {
-        "It gets its entries when all nodes run this release."
     } else {
         "Its access method is not implemented for the types of its columns."
     };

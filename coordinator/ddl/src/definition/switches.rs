@@ -1,8 +1,6 @@
 //! The boolean storage parameters of tables: `reference` and `auto_salt`.
 
 use catalog::objects::{PartitionMethod, PartitionPolicy, Table};
-use catalog::rebalance::planning::require_protocol;
-use catalog::state::CatalogState;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use schema::settings::parse_bool;
@@ -10,11 +8,7 @@ use schema::storage_parameters::{COLOCATION_GROUP, POLICY, SWITCHES, value};
 
 /// Checks those of a table with so many partitions, and spells them `true` or `false`. A reference
 /// table keeps its one partition.
-pub(crate) fn settle(
-    state: &CatalogState,
-    table: &mut Table,
-    partitions: usize,
-) -> Result<(), Report> {
+pub(crate) fn settle(table: &mut Table, partitions: usize) -> Result<(), Report> {
     for (name, given) in
         table.options.iter_mut().filter(|(name, _)| SWITCHES.contains(&name.as_str()))
     {
@@ -50,5 +44,5 @@ pub(crate) fn settle(
         );
     }
     table.partitioning.policy = PartitionPolicy::Fixed;
-    require_protocol(state)
+    Ok(())
 }

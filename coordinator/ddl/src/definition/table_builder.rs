@@ -130,7 +130,7 @@ impl<'a> TableBuilder<'a> {
                 IndexShape { columns: &draft.columns, unique: draft.unique, has_entries: true };
             draft.local &= shape.can_be_local(&new.table, new.maps.first());
             let (index, map) = self.index(&new.table, draft)?;
-            let index = with_tokens(self.state, &new.table, &index)
+            let index = with_tokens(&new.table, &index)
                 .map_or(index, |index| Index { state: IndexState::Ready, ..index });
             new.table.indexes.push(index.oid);
             new.indexes.push(index);
@@ -437,7 +437,7 @@ impl<'a> TableBuilder<'a> {
             Enforcement::TableKey
         } else {
             let mut plain: Vec<_> = columns.iter().map(|a| IndexColumn::plain(*a)).collect();
-            let usage = KeyUse { is_unique: true, method: None, is_range_partitioned: false };
+            let usage = KeyUse { method: None, is_range_partitioned: false };
             assign_classes(self.state, self.settings, &new.table, &mut plain, usage)?;
             let shape = IndexShape { columns: &plain, unique: true, has_entries: true };
             let map = self.map_of(new);

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use binder::cast_context;
-use catalog::format_14::Defined;
+use catalog::definitions::Defined;
 use catalog::objects::operators::{self, Cast, CastMethod};
 use catalog::objects::routines::RoutineType;
 use catalog::state::changes::Change;

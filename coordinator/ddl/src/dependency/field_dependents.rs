@@ -3,7 +3,7 @@
 //! A definition keeps the values of a row constant without their types. After a change of the type
 //! it would read the old bytes as the new type, as PostgreSQL does, so the change is refused.
 
-use catalog::format_14::Defined;
+use catalog::definitions::Defined;
 use common::composites::decode_record;
 use common::datum::Datum;
 use common::definitions::Stored;

@@ -1,7 +1,7 @@
 //! The definitions that still call a function or an operator after a statement has dropped it,
 //! whether by name or with a schema, a type or another function.
 
-use catalog::format_14::Defined;
+use catalog::definitions::Defined;
 use catalog::objects::routines::Routine;
 use catalog::objects::{Table, View};
 use catalog::state::changes::Change;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::format_14::Defined;
+use catalog::definitions::Defined;
 use catalog::objects::operators::{CastMethod, Operator};
 use catalog::objects::routines::Routine;
 use catalog::objects::{Generated, Table};

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use catalog::objects::Table;
-use catalog::rebalance::planning::require_protocol;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
@@ -74,9 +73,7 @@ pub(super) async fn execute(
 /// Whether the statement only makes rows or index entries again, and can do so while others write.
 pub(super) fn is_online(session: &SessionState, alter: &AlterTable) -> bool {
     let context = DdlContext::of(session);
-    let is_shared = |table: Arc<Table>| {
-        !is_temporary(&context.state, &table) && require_protocol(&context.state).is_ok()
-    };
+    let is_shared = |table: Arc<Table>| !is_temporary(&context.state, &table);
     let is_shared = context.table(&alter.name).ok().flatten().map(is_shared);
     match (alter.actions.as_slice(), is_shared) {
         ([TableAction::PartitionBy { .. }], Some(is_shared)) => is_shared,

@@ -3,7 +3,7 @@
 use batch::stored_expression;
 use binder::definitions::{columns_of, rename_column, to_store};
 use binder::expr::collation::named_collation;
-use catalog::format_14::Defined;
+use catalog::definitions::Defined;
 use catalog::objects::{Column, Index, IndexColumn, RowComputation, Table};
 use common::collations::Collation;
 use common::definitions::Stored;

@@ -30,9 +30,6 @@ use types::value::text_output::to_text;
 use crate::lookup::context::DdlContext;
 use crate::lookup::signatures::{find_operator, find_routine, routine_type};
 
-/// From this protocol on, nodes read the user-defined object in a stored constant.
-const OBJECT_CONSTANTS_PROTOCOL: u32 = 17;
-
 /// A tree with oids in place of the names of objects in its constants.
 pub(crate) fn with_oids<T: Clone + Node>(tree: &T, context: &DdlContext) -> Result<T, Report> {
     let mut tree = tree.clone();
@@ -329,8 +326,9 @@ fn with_oid(part: &mut Expr, context: &DdlContext) -> Result<(), Report> {
             }
         }
         Kind::Cast(value, ty) => {
+            // Version 0.1.0 cannot read a user-defined object in a stored constant.
             if let Some(name) = ty.built_in_name().filter(|name| name.starts_with("reg"))
-                && context.state.all_speak(OBJECT_CONSTANTS_PROTOCOL)
+                && context.state.is_upgraded()
             {
                 replace_names(value, name, ty.is_array, context);
             }

@@ -248,17 +248,12 @@ async fn entries(
             let (&[group], false) = (groups.as_slice(), index.calls_routines()) else {
                 return sync_entries(session, &state, &table, &index).await;
             };
-            match session.coordinator.leader(group)?.build_index(version, oid).await {
-                Ok(Ok(rows)) => {
+            match session.coordinator.leader(group)?.build_index(version, oid).await? {
+                Ok(rows) => {
                     progress::advance(session, progress::BUILDING, rows);
                     Ok(())
                 }
-                Ok(Err(_)) => Err(not_unique(session, &state, &table, &index).await),
-                // A worker of an earlier release builds only local indexes.
-                Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => {
-                    sync_entries(session, &state, &table, &index).await
-                }
-                Err(error) => Err(error),
+                Err(_) => Err(not_unique(session, &state, &table, &index).await),
             }
         }
         IndexScope::Global { maintenance: Maintenance::Async, .. } => {

@@ -23,7 +23,6 @@ use crate::change::proposal::{
 use crate::change::table_locks::locked_as;
 use crate::change::transaction::{end_alone, refuse_in_use};
 use crate::definition::index_builder::{IndexDraft, copied_index};
-use crate::definition::index_keys::FUNCTIONS_PROTOCOL;
 use crate::definition::inverted::{unused_warning, with_tokens};
 use crate::definition::partition_key::refuse_unique_index;
 use crate::definition::storage_parameters::{self, written_parameters};
@@ -217,7 +216,7 @@ pub(crate) async fn add_missing(
             state: if index.has_entries() { IndexState::Building } else { IndexState::Ready },
             ..index
         };
-        let index = with_tokens(&context.state, &table, &plain).unwrap_or(plain);
+        let index = with_tokens(&table, &plain).unwrap_or(plain);
         let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
         let maps = map
             .into_iter()
@@ -259,8 +258,7 @@ fn define(
         .filter_map(|column| column.expression.as_ref())
         .chain(&predicate)
         .any(|part| part.calls_routines);
-    let has_entries = Index::has_entries_by(method.as_deref())
-        && (create.is_unique || !calls_routines || context.state.all_speak(FUNCTIONS_PROTOCOL));
+    let has_entries = Index::has_entries_by(method.as_deref());
     let include: Result<Vec<i16>, Report> =
         create.include.iter().map(|it| included_column(table, it)).collect();
     let shape = IndexShape { columns: &columns, unique: create.is_unique, has_entries };
@@ -304,7 +302,7 @@ fn define(
     };
     let (index, map) = builder.index(table, draft)?;
     vector_index::check(table, &index)?;
-    Ok((with_tokens(&context.state, table, &index).unwrap_or(index), map))
+    Ok((with_tokens(table, &index).unwrap_or(index), map))
 }
 
 /// The access method, if it is none but the usual one. Those whose indexes find no more than

@@ -32,12 +32,12 @@ use crate::change::proposal::{propose_now, with_next_epochs};
 use crate::change::table_locks::locked_in;
 use crate::change::transaction::{end_alone, refuse_in_block};
 use crate::definition::index_builder::{IndexDraft, copied_index};
-use crate::definition::index_keys::{FUNCTIONS_PROTOCOL, with_current_keys};
+use crate::definition::index_keys::with_current_keys;
 use crate::definition::inverted::with_tokens;
 use crate::definition::storage_parameters::index_partitions_max;
 use crate::definition::table_builder::TableBuilder;
-use crate::expression::conversion::has_outdated_code;
 use crate::expression::index_expression::bound_again;
+use crate::expression::legacy::has_outdated_code;
 use crate::index::build::build_copy;
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
@@ -90,9 +90,9 @@ pub fn unfilled_indexes(state: &CatalogState) -> Vec<Arc<Index>> {
     let of_table = |table: &Arc<Table>| {
         let is_unfilled = |index: &&Arc<Index>| {
             index.state == IndexState::Ready
-                && (can_become_global(state, index)
+                && (can_become_global(index)
                     || has_outdated_code(index)
-                    || with_tokens(state, table, index).is_some_and(|new| {
+                    || with_tokens(table, index).is_some_and(|new| {
                         index.is_ordered || new.key.columns.len() > index.key.columns.len()
                     }))
         };
@@ -250,8 +250,8 @@ async fn rebuild_table(
         !table.is_declaratively_partitioned() && only.is_none_or(|only| index.oid == only)
     };
     let as_built = |index: &Arc<Index>| {
-        with_tokens(&state, &table, index).or_else(|| {
-            (index.has_entries() || can_become_global(&state, index)).then(|| Index::clone(index))
+        with_tokens(&table, index).or_else(|| {
+            (index.has_entries() || can_become_global(index)).then(|| Index::clone(index))
         })
     };
     let wanted: Vec<Index> =
@@ -260,7 +260,7 @@ async fn rebuild_table(
         if has_inlined_routines(&state, &index) {
             index = bound_again(&index, &table.columns, &session.expression_settings())?;
         }
-        let (map, index) = if can_become_global(&state, &index) {
+        let (map, index) = if can_become_global(&index) {
             Box::pin(as_global(session, &table, index)).await?
         } else {
             (state.partition_map(index.storage), index)
@@ -286,10 +286,8 @@ fn has_inlined_routines(state: &CatalogState, index: &Index) -> bool {
 }
 
 /// Whether an index lacks entries only because it is local and calls user-defined functions.
-fn can_become_global(state: &CatalogState, index: &Index) -> bool {
-    !index.has_entries()
-        && Index::has_entries_by(index.method.as_deref())
-        && state.all_speak(FUNCTIONS_PROTOCOL)
+fn can_become_global(index: &Index) -> bool {
+    !index.has_entries() && Index::has_entries_by(index.method.as_deref())
 }
 
 /// Such an index with the scope and the partitions of a new one.

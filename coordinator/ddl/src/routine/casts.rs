@@ -52,8 +52,6 @@ pub(super) async fn changes(
                 if *method == CastMethodSyntax::WithoutFunction {
                     return Err(wrong("domain data types must not be marked binary-compatible"));
                 }
-                // A node of an earlier release would apply it to the base type.
-                context.state.require_protocol(6, "a cast of a domain")?;
             }
             let method = self::method(context, method, from, to)?;
             let names = format!(

@@ -31,12 +31,10 @@ use crate::change::proposal::propose_now;
 use crate::expression::stored_expression::{ImplicitNames, with_oids};
 use crate::lookup::context::DdlContext;
 
-/// From this protocol on, nodes keep the trees of a body.
-const RESOLVED_BODIES_PROTOCOL: u32 = 17;
-
 /// Gives a routine that the transaction has just stored the trees of its body.
 pub(super) async fn record(session: &SessionState, routine: &Routine) -> Result<(), Report> {
-    if !session.state().all_speak(RESOLVED_BODIES_PROTOCOL) {
+    // Version 0.1.0 would drop the trees.
+    if !session.state().is_upgraded() {
         return Ok(());
     }
     let found = trees(routine.oid, &routine.body, &session.view(), &DdlContext::of(session));

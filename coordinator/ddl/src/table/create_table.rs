@@ -145,10 +145,9 @@ async fn define(
         // The changes that make indexes name them in the table.
         table.indexes.clear();
         let map = maps.iter().find(|map| map.relation == table.storage);
-        switches::settle(&context.state, &mut table, map.map_or(1, |map| map.partitions.len()))?;
+        switches::settle(&mut table, map.map_or(1, |map| map.partitions.len()))?;
         (table.on_commit, table.of_type) = (on_commit, of_type);
-        table.hints.is_unlogged =
-            create.persistence == Persistence::Unlogged && context.state.all_speak(6);
+        table.hints.is_unlogged = create.persistence == Persistence::Unlogged;
         table.partition_key =
             partition_key(declared.as_ref(), &options, &table, &indexes, &context.settings)?;
         table.checks.iter().try_for_each(|check| alter_check::refuse_no_inherit(&table, check))?;
@@ -157,7 +156,7 @@ async fn define(
         table.materialized =
             query.transpose()?.map(|query| Materialized { query, is_populated: false });
         expiry::settle(&context, &mut table)?;
-        storage_hints::check_maintenance(&context.state, &mut table)?;
+        storage_hints::check_maintenance(&mut table)?;
         let unused: Vec<_> = indexes.iter().filter_map(|i| unused_warning(&table, i)).collect();
         let oid = table.oid;
         let changes = [creation(NewTable { table, indexes, maps, sequences }), of_parent].concat();

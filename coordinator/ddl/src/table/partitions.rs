@@ -54,9 +54,6 @@ pub(super) async fn prepare(session: &mut SessionState, table: Oid) -> Result<Ar
     if context.state.children(table.oid).next().is_none() {
         key.orders = locale_orders(&table, &key, &context.settings)?;
     }
-    if !key.orders.is_empty() {
-        context.state.require_protocol(6, "a range partition in the order of a locale")?;
-    }
     let table = Arc::new(Table { partition_key: Some(key.clone()), ..Table::clone(&table) });
     if key.is_declaratively_partitioned {
         return Ok(table);

@@ -111,7 +111,6 @@ pub(crate) async fn set(
             (with_policy, policy.unwrap_or(table.partitioning.policy));
         set_switches(table, options);
         switches::settle(
-            &context.state,
             table,
             context.state.partition_map(table.storage).map_or(1, |map| map.partitions.len()),
         )?;
@@ -217,7 +216,7 @@ async fn repartition(
     }
     temporary_keys::check_table(&context, &table)?;
     set_switches(&mut table, options);
-    switches::settle(&context.state, &mut table, template.partitions.len())?;
+    switches::settle(&mut table, template.partitions.len())?;
     carry_out(session, old, table, &template, session.connected.pid).await
 }
 

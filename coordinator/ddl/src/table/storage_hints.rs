@@ -9,7 +9,6 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::session::SessionState;
-use rpc::stream_api::FIRST_PROTOCOL;
 use schema::built_in::objects::indexes_of;
 use schema::storage_parameters::{MAINTENANCE, OF_JOBS, Parameter};
 use syntax::ast::{Ident, ObjectName};
@@ -62,7 +61,7 @@ pub(crate) async fn alter_index(
 }
 
 /// Checks the parameter `maintenance`, which only a materialized view has.
-pub(super) fn check_maintenance(state: &CatalogState, table: &mut Table) -> Result<(), Report> {
+pub(super) fn check_maintenance(table: &mut Table) -> Result<(), Report> {
     let is_view = table.materialized.is_some();
     let Some((_, given)) = table.options.iter_mut().find(|(name, _)| name == MAINTENANCE) else {
         return Ok(());
@@ -71,7 +70,7 @@ pub(super) fn check_maintenance(state: &CatalogState, table: &mut Table) -> Resu
     given.make_ascii_lowercase();
     match given.as_str() {
         _ if !is_view => invalid(format!("unrecognized parameter \"{MAINTENANCE}\"")),
-        "async" => state.require_protocol(FIRST_PROTOCOL, "an incremental materialized view"),
+        "async" => Ok(()),
         "sync" => Err(Report::unsupported("a materialized view with maintenance = sync")),
         other => invalid(format!("invalid value for option \"{MAINTENANCE}\": {other}")),
     }
@@ -84,7 +83,7 @@ fn record(context: &DdlContext, table: &mut Table, action: &TableAction) -> Resu
         if options.iter().any(|(name, _)| name == EXPIRE_AT) {
             expiry::settle(context, table)?;
         }
-        check_maintenance(&context.state, table)?;
+        check_maintenance(table)?;
     }
     if table.hints.is_unlogged && !table.published.is_empty() {
         let message = format!(
@@ -100,8 +99,6 @@ fn record(context: &DdlContext, table: &mut Table, action: &TableAction) -> Resu
 fn record_hints(state: &CatalogState, table: &mut Table, action: &TableAction) {
     match action {
         TableAction::Options(options) => set(&mut table.options, options, is_of_tables),
-        // Older nodes would drop the hints from their copies of the catalog.
-        _ if !state.all_speak(6) => {}
         TableAction::Storage { column: Some(name), hint, .. } => {
             if let Some(attnum) = table.column_named(&name.name).map(|column| column.attnum) {
                 of_column(table.hints.column_mut(attnum), hint);

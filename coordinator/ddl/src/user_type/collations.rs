@@ -62,9 +62,6 @@ pub(crate) async fn create(
             }
             Written::Options(options) => rule(options)?,
         };
-        if system_locale.is_some() {
-            context.state.require_protocol(6, "a collation with this locale")?;
-        }
         let oid = Ids::take(session, 1).await?.oid()?;
         let definition = CollationDefinition {
             oid,

@@ -254,7 +254,7 @@ impl PointChange {
         let returns_row = self.returning.is_some();
         let request = ChangeRequest { lock: request, program, arguments, returns_row };
         let locked = match own.change_at_owner(group, request, deletes).await? {
-            Some(ChangeResponse::Committed { at, row }) => {
+            ChangeResponse::Committed { at, row } => {
                 session.last_commit = session.last_commit.max(at);
                 count_lookup(target, partition, true);
                 let used = if deletes { Use::Delete } else { Use::Update };
@@ -264,12 +264,11 @@ impl PointChange {
                 });
                 return returned.transpose().map(Reached::Changed);
             }
-            Some(ChangeResponse::Locked(row)) => {
+            ChangeResponse::Locked(row) => {
                 let row = row.found();
                 count_lookup(target, partition, row.is_some());
                 Locked { row, is_admitted: false }
             }
-            None => lock.take(&mut own, self.lock_mode).await?,
         };
         Ok(Reached::Locked(locked, Some(own)))
     }

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::Timestamp;
-use rpc::error::is_unknown_call;
 use rpc::worker_api::{FoundRow, LockMode, LockRequest, LockWait, LockedRow, PartitionRef};
 use schema::target_table::TargetTable;
 use txn::transaction::Transaction;
@@ -50,17 +49,15 @@ impl RowLock<'_> {
         let Self { target, key, admits, may_depend, .. } = self;
         let (group, partition) = target.destination().route(key);
         let (known, leader) = (transaction.touch(group), transaction.coordinator().leader(group)?);
-        let request = || LockRequest {
+        let request = LockRequest {
             keys: if names_row { vec![key.clone()] } else { Vec::new() },
             is_known: known.get(),
             ..self.without_keys(transaction, partition, mode)
         };
-        let admitted = if admits { Some(leader.lock_to_write(request()).await) } else { None };
-        let admitted = admitted.filter(|answer| !answer.as_ref().is_err_and(is_unknown_call));
-        let is_admitted = admitted.is_some();
-        let mut rows = match admitted {
-            Some(answer) => answer?,
-            None => leader.lock(request()).await?,
+        let mut rows = if admits {
+            leader.lock_to_write(request).await?
+        } else {
+            leader.lock(request).await?
         };
         known.set();
         let stored = rows.pop().and_then(LockedRow::found);
@@ -72,7 +69,7 @@ impl RowLock<'_> {
             Box::pin(lock_copy(transaction, target, row, (mode, self.wait))).await?;
         }
         crate::usage::count_lookup(target, partition, row.is_some());
-        Ok(Locked { row, is_admitted })
+        Ok(Locked { row, is_admitted: admits })
     }
 
     /// Its request, from a transaction that is new to the group.

@@ -45,7 +45,7 @@ pub(super) fn call(
                 Some(coordinator) if has_slots(coordinator) => {
                     wait(current_lsn(coordinator)).map(lsn)
                 }
-                _ => logs(system, name).map(position),
+                _ => logs(system).map(position),
             }
         }
         "pg_ls_waldir" | "pg_ls_archive_statusdir"
@@ -53,7 +53,7 @@ pub(super) fn call(
         {
             Err(denied("function", name))
         }
-        "pg_ls_waldir" => logs(system, name).map(listing),
+        "pg_ls_waldir" => logs(system).map(listing),
         // No log is archived.
         "pg_ls_archive_statusdir" => Ok(listing(Vec::new())),
         "pg_stat_get_progress_info" => args.text(0).and_then(|command| progress(system, command)),
@@ -61,10 +61,9 @@ pub(super) fn call(
     })
 }
 
-fn logs(system: &SystemContext, function: &str) -> Result<Vec<Log>, Report> {
+fn logs(system: &SystemContext) -> Result<Vec<Log>, Report> {
     let Some(coordinator) = &system.coordinator else { return Ok(Vec::new()) };
     let state = coordinator.cache.current();
-    state.require_protocol(6, function)?;
     let groups: Vec<GroupId> = state.live_groups().map(|group| group.id).collect();
     let calls = groups.into_iter().map(|group| async move {
         let leader = coordinator.leader(group).ok()?;

@@ -18,7 +18,6 @@ use futures::FutureExt;
 use futures::future::try_join_all;
 use partition::hash::HASH_PREFIX_LEN;
 use partition::key::KeySchema;
-use rpc::error::is_unknown_call;
 use rpc::hedging::Scatter;
 use rpc::reads::{Hit, ReadOrder, ReadRequest, ReadResponse, ReadSource, Span, SpanEnd};
 use rpc::worker_api::{GetRequest, ReadAt};
@@ -101,7 +100,6 @@ pub(super) fn hits_of(answer: Result<ReadResponse, Report>) -> Result<Vec<Vec<Hi
     match answer {
         Ok(ReadResponse::Found(hits)) => Ok(hits),
         Ok(ReadResponse::TooLarge) => Err(Stop::TooLarge),
-        Err(error) if is_unknown_call(&error) => Err(Stop::Unsuited),
         Err(error) => Err(error.into()),
     }
 }

@@ -15,7 +15,7 @@ use common::ids::{CatalogVersion, GroupId, Oid, Timestamp};
 use common::sqlstate::SqlState;
 use futures::future::try_join_all;
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
-use rpc::stream_api::{FIRST_PROTOCOL, StreamReply, StreamRequest};
+use rpc::stream_api::{StreamReply, StreamRequest};
 use tokio_util::sync::CancellationToken;
 use txn::coordinator::{CATALOG_WAIT, Coordinator};
 use txn::snapshots::Snapshot;
@@ -240,7 +240,6 @@ impl Held {
         pid: i32,
     ) -> Result<(Self, Arc<Snapshot>), Report> {
         coordinator.catch_up().await?;
-        coordinator.cache.current().require_protocol(FIRST_PROTOCOL, "a replication slot")?;
         let lsn =
             if consumer.plugin().is_some() { current_lsn(coordinator).await?.max(1) } else { 0 };
         let slot = Slot {

@@ -12,7 +12,6 @@ use common::datum::Datum;
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, Oid, RelationId, Timestamp};
 use common::types::{Scalar, SqlType};
-use rpc::stream_api::DESCRIBED_TYPES_PROTOCOL;
 use schema::notes::{Entry, Note, NotedTable};
 use txn::coordinator::Coordinator;
 
@@ -105,7 +104,7 @@ impl Sources {
             tables.push(Source { oid: used.relation, columns });
         }
         // All nodes must compute the same fingerprint.
-        if state.all_speak(DESCRIBED_TYPES_PROTOCOL) {
+        if state.is_upgraded() {
             described.extend(definitions(state, &view, &tables));
         }
         Self {

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::objects::placements::FIRST_PROTOCOL;
 use catalog::state::changes::Change;
 use common::ids::{CatalogVersion, GroupId};
 use rpc::beat::beat;
@@ -54,9 +53,7 @@ pub async fn follow_clients(coordinator: Arc<Coordinator>, stop: CancellationTok
         loop {
             beat(LOOK).await;
             let state = coordinator.cache.current();
-            let is_due = coordinator.is_caretaker()
-                && state.regions().len() > 1
-                && state.all_speak(FIRST_PROTOCOL);
+            let is_due = coordinator.is_caretaker() && state.regions().len() > 1;
             let mut demand = Vec::new();
             if is_due {
                 demand = coordinator.cluster_statistics(StatisticsCall::Demand).await.demand;

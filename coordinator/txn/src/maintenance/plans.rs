@@ -19,11 +19,10 @@ use crate::coordinator::Coordinator;
 const ATTEMPTS_MAX: u32 = 50;
 
 impl Coordinator {
-    /// The newest state, if the cluster can move partitions.
+    /// The newest state, on which plans are made.
     pub async fn state_for_plans(&self) -> Result<Arc<CatalogState>, Report> {
         self.catch_up().await?;
-        let state = self.cache.current();
-        planning::require_protocol(&state).map(|()| state)
+        Ok(self.cache.current())
     }
 
     /// Proposes what `work_out` finds for the newest state, if anything.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use common::error::Report;
 use common::ids::{GroupId, Timestamp};
 use common::sqlstate::SqlState;
-use rpc::error::{is_lost_answer, is_unknown_call};
+use rpc::error::is_lost_answer;
 use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::worker_api::{GetRequest, LockRequest, ReadAt, ReadContext};
 use telemetry::metrics::METRICS;
@@ -14,36 +14,34 @@ use super::commit::unknown_outcome;
 use crate::commit_phase;
 
 impl Transaction {
-    /// See [`rpc::worker_api::WorkerApi::change_row`]; `None` if the leader does not know the call.
-    /// The transaction goes on only after that answer, or with a locked row.
+    /// See [`rpc::worker_api::WorkerApi::change_row`]. The transaction goes on only with a locked
+    /// row.
     pub async fn change_at_owner(
         &mut self,
         group: GroupId,
         request: ChangeRequest,
         deletes: bool,
-    ) -> Result<Option<ChangeResponse>, Report> {
+    ) -> Result<ChangeResponse, Report> {
         let (known, leader) = (self.touch(group), self.coordinator.leader(group)?);
         let returned = request.returns_row.then(|| request.lock.clone());
         self.begin_commit();
         let answer = match leader.change_row(request).await {
             Err(lost) if is_lost_answer(&lost) => {
                 let returned = returned.map(|lock| (lock, deletes));
-                Box::pin(self.recover(group, &lost, returned)).await.map(Some)
+                Box::pin(self.recover(group, &lost, returned)).await
             }
-            Err(error) if is_unknown_call(&error) => Ok(None),
-            answer => answer.map(Some),
+            answer => answer,
         };
         match &answer {
-            Ok(Some(ChangeResponse::Committed { .. })) => {
+            Ok(ChangeResponse::Committed { .. }) => {
                 METRICS.one_phase_commits.inc();
                 METRICS.owner_commits.inc();
                 self.finish();
             }
-            Ok(Some(ChangeResponse::Locked(_))) => {
+            Ok(ChangeResponse::Locked(_)) => {
                 known.set();
                 commit_phase::end();
             }
-            Ok(None) => commit_phase::end(),
             Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => self.finish(),
             Err(_) => Box::pin(self.abort_now()).await,
         }

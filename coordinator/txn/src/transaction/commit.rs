@@ -27,8 +27,8 @@ use futures::future::join_all;
 use rpc::error::is_lost_answer;
 use rpc::route::LEADER_WAIT;
 use rpc::worker_api::{
-    CommitRequest, CommitResponse, LockWait, OUTCOMES_PROTOCOL, Outcome, PartitionWrites,
-    PrepareOutcome, PrepareRequest, PrepareResponse, Validation,
+    CommitRequest, CommitResponse, LockWait, Outcome, PartitionWrites, PrepareOutcome,
+    PrepareRequest, PrepareResponse, Validation,
 };
 use schema::write_set::{Refusal, WriteSet};
 use telemetry::metrics::METRICS;
@@ -126,7 +126,7 @@ impl Transaction {
 
     /// Has the groups remember its commit until the catalog has made its prepared schema changes.
     pub(crate) fn precede_schema_changes(&mut self) {
-        self.has_schema_changes = self.coordinator.all_speak(OUTCOMES_PROTOCOL);
+        self.has_schema_changes = self.coordinator.is_upgraded();
     }
 
     /// Before the first message that may commit it.
@@ -367,7 +367,7 @@ impl Coordinator {
         since: Timestamp,
     ) -> Result<PrepareOutcome, Report> {
         let leader = self.leader(group)?;
-        if self.all_speak(OUTCOMES_PROTOCOL) {
+        if self.is_upgraded() {
             leader.outcome_since(id, since).await
         } else {
             leader.prepare_outcome_of(id).await

@@ -430,8 +430,7 @@ impl ExecutionPlan for ScatterExec {
         let opened = async move { requests.fragment(directory.as_ref(), group, request).await };
         let catalog = Arc::clone(&statement.catalog);
         let stream = futures::stream::once(opened).try_flatten().map_err(move |error| {
-            let is_upgraded = catalog.all_speak(rpc::PROTOCOL);
-            raise(if is_upgraded { error } else { during_upgrade(error) })
+            raise(if catalog.is_upgraded() { error } else { during_upgrade(error) })
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), stream.boxed())))
     }

@@ -16,6 +16,8 @@ pub(crate) fn is_bound_to_coordinator(part: &Arc<dyn PhysicalExpr>) -> bool {
         reads_session(call.fun().name())
             || functions::effects::names_objects(call.fun())
             || functions::evaluation::live_settings::is_live(call.fun())
+            // Workers of version 0.1.0 lack this comparison of volatile rows.
+            || call.fun().name().starts_with("any_all_rows(")
             || registry::scalar_udf(call.fun().name()).is_none()
     };
     part.downcast_ref().is_some_and(|call: &ScalarFunctionExpr| {

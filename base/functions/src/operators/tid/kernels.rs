@@ -10,7 +10,6 @@ use common::sqlstate::SqlState;
 use datafusion::arrow::array::BooleanArray;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs};
-use md5::{Digest, Md5};
 use types::error::ValueError;
 
 use super::MATCHED;
@@ -41,11 +40,6 @@ pub(crate) fn definitions() -> Vec<Definition> {
         row(LESS, |a| less(a.call, a.bytes(0)?, a.bytes(1)?).map(Datum::Bool)),
         row(LESS_OR_EQUAL, |a| Ok(Datum::Bool(!less(a.call, a.bytes(1)?, a.bytes(0)?)?))),
         columns(AMONG, among).nullable(),
-        // The `ctid` in the fragments that coordinators of protocol 5 send.
-        row("row_place(bytea,oid) tid", |a| {
-            let identity = [&a.oid(1)?.to_be_bytes()[..], a.bytes(0)?].concat();
-            tid([&Md5::digest(&identity)[..SHORT_BYTES], &identity].concat())
-        }),
     ];
     all.map(Definition::hidden).into()
 }

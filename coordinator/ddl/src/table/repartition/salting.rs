@@ -2,7 +2,6 @@
 //! less, as it would get any other key.
 
 use catalog::objects::{PartitionMap, PartitionMethod, Table};
-use catalog::rebalance::planning::require_protocol;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use executor::hosts::SaltChange;
@@ -31,7 +30,6 @@ async fn change_locked(session: &mut SessionState, change: &SaltChange) -> Resul
         .await?
         .ok_or_else(mirror::changed)?;
     let state = session.state();
-    require_protocol(&state)?;
     let partitioning = state.partition_map(old.storage).zip(state.bounds(old.storage));
     let (map, bounds) = partitioning
         .filter(|_| old.partitioning.key.columns == change.key)

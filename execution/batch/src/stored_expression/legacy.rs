@@ -1,4 +1,4 @@
-//! Reads the code of formats 1 to 13, and of their nodes' row programs: DataFusion's protobuf.
+//! Reads the code of formats 1 to 13: DataFusion's protobuf.
 
 use std::sync::Arc;
 

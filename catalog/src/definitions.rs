@@ -1,18 +1,12 @@
-//! Definitions are trees from format 14 on. Nodes of earlier formats read only texts.
+//! The stored expressions and queries of each kind of object.
 
 use common::definitions::Stored;
-use common::error::Report;
 use common::user_types::UserType;
 
 use crate::objects::policies::Policy;
 use crate::objects::routines::Routine;
 use crate::objects::rules::{Rule, RuleAction};
-use crate::objects::{Index, RowComputation, Table, View};
-use crate::state::CatalogState;
-use crate::state::changes::{Change, RoleChange};
-
-/// The first version of the protocol whose nodes write format 14.
-pub const FIRST_PROTOCOL: u32 = 16;
+use crate::objects::{Index, Table, View};
 
 /// An object with stored definitions.
 pub trait Defined {
@@ -22,34 +16,6 @@ pub trait Defined {
     /// Whether one has yet to be converted.
     fn has_text(&self) -> bool {
         self.definitions().any(Stored::is_text)
-    }
-
-    /// Whether one is of format 14.
-    fn has_tree(&self) -> bool {
-        !self.definitions().all(Stored::is_text)
-    }
-}
-
-/// 55000 for a change that stores a tree while the cluster has a node that cannot read it.
-pub fn require_support(state: &CatalogState, changes: &[Change]) -> Result<(), Report> {
-    if !changes.iter().any(stores_tree) {
-        return Ok(());
-    }
-    state.require_protocol(FIRST_PROTOCOL, "a new view, default, condition or index expression")
-}
-
-fn stores_tree(change: &Change) -> bool {
-    let is_new =
-        |index: &Index| index.has_tree() || !index.computations().all(RowComputation::has_old_code);
-    match change {
-        Change::CreateTable(table) | Change::AlterTable(table) => table.has_tree(),
-        Change::CreateIndex(index) | Change::AlterIndex(index) => is_new(index),
-        Change::PutView(view) => view.has_tree(),
-        Change::CreateType(ty) | Change::AlterType(ty) => ty.has_tree(),
-        Change::PutRoutine(routine) => routine.has_tree(),
-        Change::PutRule(rule) => rule.has_tree(),
-        Change::OfRoles(change) => matches!(&**change, RoleChange::PutPolicy(it) if it.has_tree()),
-        _ => false,
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use batch::inverted::is_inverted;
 use binder::Binder;
 use binder::schema::CatalogView;
-use catalog::format_14::Defined;
+use catalog::definitions::Defined;
 use catalog::objects::policies::Policy;
 use catalog::objects::routines::{Routine, RoutineType};
 use catalog::objects::rules::{Rule, RuleAction};
