@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | [`resolve`] | what the binder and the compiler call: overload resolution, coercion, the registry of all definitions |
 //! | `library`, `operators`, `casts`, `aggregates`, `windows` | the built-in definitions |
+//! | [`native`] | the functions that are taken from DataFusion |
 //! | [`domains`] | the checks of casts to domains |
 //! | [`answers`] | results of user-defined functions for checks, generated columns and index entries |
 //! | `definition`, `family`, `vectorised`, `udf_names` | a function's signature and body, calls of it, its DataFusion UDF, and that UDF's name in plans |

@@ -32,7 +32,7 @@ pub fn aggregate(name: &str) -> Option<Arc<AggregateUDF>> {
 }
 
 /// Returns the window function of that name.
-pub fn window(name: &str) -> Option<Arc<WindowUDF>> {
+pub(crate) fn window(name: &str) -> Option<Arc<WindowUDF>> {
     match name {
         "first_value" => Some(nth_value::first_value_udwf()),
         "last_value" => Some(nth_value::last_value_udwf()),

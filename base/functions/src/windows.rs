@@ -14,7 +14,6 @@ use common::types::{Scalar, SqlType};
 use datafusion::arrow::array::{ArrayRef, AsArray, Float64Array, Int32Array, Int64Array};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Int32Type};
 use datafusion::error::Result as DataFusionResult;
-use datafusion::functions_window::nth_value;
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
 use datafusion::logical_expr::{
     Expr, PartitionEvaluator, Signature, Volatility, WindowFrame, WindowUDF, WindowUDFImpl,
@@ -103,17 +102,14 @@ impl Ranking {
 
 /// The window function of a name in plans; also DataFusion's that are used.
 pub(crate) fn udf_by_name(name: &str) -> Option<Arc<WindowUDF>> {
-    Some(match name {
-        "first_value" => nth_value::first_value_udwf(),
-        "last_value" => nth_value::last_value_udwf(),
-        "nth_value" => nth_value::nth_value_udwf(),
-        _ if let Some(shift) = shift::by_name(name) => shift,
-        _ if let Some(excluding) = exclusion::by_name(name) => excluding,
-        _ => {
-            let ranking = Ranking::ALL.into_iter().find(|ranking| ranking.plan_name() == name)?;
-            Arc::new(WindowUDF::new_from_impl(RankingFunction::new(ranking)))
-        }
-    })
+    let ranking = || {
+        let ranking = Ranking::ALL.into_iter().find(|ranking| ranking.plan_name() == name)?;
+        Some(Arc::new(WindowUDF::new_from_impl(RankingFunction::new(ranking))))
+    };
+    shift::by_name(name)
+        .or_else(|| exclusion::by_name(name))
+        .or_else(ranking)
+        .or_else(|| crate::native::window(name))
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]

@@ -7,7 +7,6 @@ use common::sqlstate::SqlState;
 use common::types::Scalar;
 use common::types::SqlType;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::functions_window::nth_value;
 use datafusion::logical_expr::WindowFrame;
 use datafusion::logical_expr::expr::{Sort, WindowFunction, WindowFunctionParams};
 use datafusion::logical_expr::{Expr, WindowFunctionDefinition, WindowUDF};
@@ -191,13 +190,9 @@ fn value_call(cx: &ExprContext<'_>, name: &str, mut args: Vec<TypedExpr>) -> Res
         value = first;
         rest.push(second.expr);
     }
-    let function = match name {
-        "first_value" => nth_value::first_value_udwf(),
-        "last_value" => nth_value::last_value_udwf(),
-        "nth_value" => nth_value::nth_value_udwf(),
-        _ => shift::by_name(name)
-            .ok_or_else(|| FunctionError::Internal(format!("no window function {name}")))?,
-    };
+    let function = crate::native::window(name)
+        .or_else(|| shift::by_name(name))
+        .ok_or_else(|| FunctionError::Internal(format!("no window function {name}")))?;
     let result = TypedExpr { ty: value.ty.without_typmod(), ..value.clone() };
     let mut all = vec![value.expr];
     all.extend(rest);

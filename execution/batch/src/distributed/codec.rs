@@ -107,7 +107,7 @@ impl PhysicalExtensionCodec for PlanCodec {
     }
 
     fn try_decode_udwf(&self, name: &str, _: &[u8]) -> Result<Arc<WindowUDF>> {
-        registry::window_udf(name).or_else(|| native::window(name)).ok_or_else(|| unknown(name))
+        registry::window_udf(name).ok_or_else(|| unknown(name))
     }
 }
 
