@@ -16,7 +16,7 @@ fn main() {
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
     if is_release && env::var("HOST") == env::var("TARGET") {
         for option in OPTIONS.into_iter().filter(|option| works(option).unwrap_or(false)) {
-            println!("cargo::rustc-link-arg-bins={option}");
+            println!("cargo::rustc-link-arg={option}");
         }
     }
 }

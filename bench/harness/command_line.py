@@ -6,7 +6,8 @@ examples:
   bench/run core/tpc-b --against old/partita     one measure, on two builds
   bench/run core/tpc-c --flame-graph tpc-c.svg   where the server's time goes
 
-The exit code is 1 if a transaction failed or answers differed. docs/reference/performance.md has the methods.
+The exit code is 1 if a transaction failed or answers differed.
+docs/reference/performance.md has the methods.
 """
 
 import argparse
@@ -73,9 +74,9 @@ def _parser() -> argparse.ArgumentParser:
     add(
         "--partita",
         type=path,
-        default=target / "tuning/partita",
+        default=target / "release/partita",
         metavar="BINARY",
-        help="default: target/tuning/partita",
+        help="default: target/release/partita",
     )
     add("--against", type=path, metavar="BINARY", help="a build that takes PostgreSQL's place")
     add("--rounds", type=count, metavar="N", help="repetitions; --list has each part's default")
@@ -114,7 +115,7 @@ def _list(selected: Selection) -> None:
 
 
 def _check(options: argparse.Namespace, selected: Selection) -> None:
-    require(options.partita, "run `cargo build --profile tuning`, or name a binary with --partita")
+    require(options.partita, "run `cargo build --release`, or name a binary with --partita")
     if options.against:
         require(options.against, "--against takes a binary of Partita")
     if options.picture and not options.picture.parent.is_dir():
