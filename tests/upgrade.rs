@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod definitions;
+mod rolling;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,22 +14,8 @@ use tests::process::{Process, Signal};
 
 use crate::cluster::replication::{await_rows, run};
 
-pub(crate) const FORMATS: [&str; 14] = [
-    "format-1",
-    "format-2",
-    "format-3",
-    "format-4",
-    "format-5",
-    "format-6",
-    "format-7",
-    "format-8",
-    "format-9",
-    "format-10",
-    "format-11",
-    "format-12",
-    "format-13",
-    "format-14",
-];
+/// Each release has one folder of fixtures. The first had neither replication nor backups.
+pub(crate) const FORMATS: [&str; 4] = ["format-1", "format-5", "format-14", "format-15"];
 
 fn fixtures() -> PathBuf {
     tests::crate_directory().join("upgrade/fixtures")
@@ -126,7 +113,7 @@ fn a_cluster_that_was_killed() {
 /// The fixture has 3,000 rows `{"n": id}`, and a GIN index that is a definition alone.
 #[test]
 fn a_gin_index_without_entries_gets_them() {
-    let directory = unpack("format-3", "gin");
+    let directory = unpack("legacy", "gin");
     let partita = Partita::start(directory.path(), 1).unwrap();
     let mut client = Client::connect(partita.address()).unwrap();
     let query = r#"SELECT id FROM docs WHERE body @> '{"n": 7}' ORDER BY id"#;
@@ -159,8 +146,8 @@ fn a_gin_index_without_entries_gets_them() {
 /// The fixture has 2,000 rows with the ranges `[id, id + 1)` in two rooms. Its GiST index has no
 /// entries, its EXCLUDE constraint is ordered by room, and its GIN index lacks row 7's empty array.
 #[test]
-fn indexes_of_format_6_get_their_tokens() {
-    let directory = unpack("format-6", "gist");
+fn indexes_without_tokens_get_them() {
+    let directory = unpack("legacy", "gist");
     let partita = Partita::start(directory.path(), 1).unwrap();
     let mut client = Client::connect(partita.address()).unwrap();
     run(&mut client, "SET partita.executor = auto");

@@ -26,6 +26,7 @@ mod routing;
 pub(crate) mod saas;
 mod sequences;
 mod timing;
+pub(crate) mod transfers;
 mod vectors;
 
 use std::time::Duration;
@@ -41,9 +42,10 @@ pub(crate) const SOON: Duration = Duration::from_secs(60);
 const ATTEMPTS: usize = 4;
 const SERIALIZATION_FAILURE: &str = "40001";
 /// Rows in every group, with a global index.
-const ITEMS: &str = "CREATE TABLE items (id int PRIMARY KEY, v int) WITH (partitions = 12); \
-                     CREATE INDEX ON items (v) WITH (scope = global, maintenance = sync); INSERT \
-                     INTO items SELECT g, g FROM generate_series(1, 100) g";
+pub(crate) const ITEMS: &str = "
+    CREATE TABLE items (id int PRIMARY KEY, v int) WITH (partitions = 12);
+    CREATE INDEX ON items (v) WITH (scope = global, maintenance = sync);
+    INSERT INTO items SELECT g, g FROM generate_series(1, 100) g";
 
 pub(crate) fn directory() -> TempDir {
     tempfile::Builder::new().prefix("partita-replication-").tempdir().unwrap()
@@ -57,7 +59,7 @@ fn cluster(directory: &TempDir, count: usize) -> Nodes {
 }
 
 /// Changes the schema of a healthy cluster, and waits until its first three nodes know of it.
-fn define(nodes: &Nodes, sql: &str) {
+pub(crate) fn define(nodes: &Nodes, sql: &str) {
     run(&mut nodes.client(0), sql);
     (1..3).for_each(|node| {
         await_rows(&mut nodes.client(node), "SELECT partita.wait_healthy('10s')", "t")
@@ -126,7 +128,7 @@ fn await_copies(client: &mut Client, copies: usize) {
 /// Adds the next row to [`ITEMS`], writes all others, and asserts that the table and its index have
 /// `count` rows then.
 #[track_caller]
-fn extend_items(client: &mut Client, count: u32) {
+pub(crate) fn extend_items(client: &mut Client, count: u32) {
     assert_eq!(
         run(client, &format!("INSERT INTO items VALUES ({count}, {count}) RETURNING id")),
         count.to_string()

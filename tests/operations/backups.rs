@@ -505,7 +505,7 @@ fn what_cannot_work_is_refused_or_explained() {
 
 #[test]
 fn a_backup_of_format_1_is_restored_through_a_coordinator() {
-    for format in &crate::upgrade::FORMATS[4..] {
+    for format in &crate::upgrade::FORMATS[1..] {
         let folder = unpack(format, "backup");
         let mut nodes = Nodes::new(folder.path());
         let [.., coordinator] = [Role::Catalog, Role::Worker, Role::Worker, Role::Coordinator]

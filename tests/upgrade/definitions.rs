@@ -7,7 +7,7 @@ use std::time::Duration;
 use tests::client::{Address, Client};
 use tests::partita::{Cluster, Partita};
 
-use super::{assert_answers, assert_checks, assert_output, unpack};
+use super::{FORMATS, assert_answers, assert_checks, assert_output, unpack};
 use crate::cluster::replication::{await_rows, run};
 
 /// The variants of the typed tree that occur only in statements.
@@ -73,7 +73,7 @@ fn the_definitions_of_releases_keep_their_answers_and_their_dump() {
 
 #[test]
 fn every_kind_of_text_is_converted_and_outdated_indexes_are_rebuilt() {
-    let directory = unpack("format-13", "definitions");
+    let directory = unpack("legacy", "definitions");
     let partita = start(directory.path());
     await_conversion(&partita, 1);
     let mut client = Client::connect(partita.address()).unwrap();
@@ -87,22 +87,24 @@ fn every_kind_of_text_is_converted_and_outdated_indexes_are_rebuilt() {
     }
     // The text of a rule could not follow this.
     run(&mut client, "ALTER TABLE d.events RENAME n TO m; ALTER TABLE d.events RENAME m TO n");
-    assert_definitions("format-13", &partita);
+    assert_definitions("legacy", &partita);
     partita.stop();
     assert_checks(&directory.path().join("data"));
 }
 
 #[test]
 fn every_kind_of_tree_opens() {
-    let directory = unpack("format-14", "definitions");
-    let partita = start(directory.path());
-    assert_definitions("format-14", &partita);
+    for format in &FORMATS[2..] {
+        let directory = unpack(format, "definitions");
+        let partita = start(directory.path());
+        assert_definitions(format, &partita);
+    }
 }
 
 /// A renamed variant could not be read any more, and a new one needs a fixture.
 #[test]
 fn the_fixture_has_every_variant_of_the_tree() {
-    let directory = unpack("format-14", "definitions");
+    let directory = unpack(FORMATS[FORMATS.len() - 1], "definitions");
     let read_all = |folder: &Path| -> String {
         let files = std::fs::read_dir(folder)
             .unwrap()
@@ -126,25 +128,15 @@ fn the_fixture_has_every_variant_of_the_tree() {
 
 /// The catalog still knows the second worker by its old release.
 #[test]
-fn no_tree_is_stored_before_every_node_can_read_it() {
-    let directory = unpack("format-13", "cluster-stopped");
+fn a_worker_that_has_not_started_again_holds_back_new_features() {
+    let directory = unpack("format-5", "cluster-stopped");
     let cluster = Cluster::start(directory.path(), 1).unwrap();
-    let mut client = Client::connect(cluster.address()).unwrap();
-    for statement in [
-        "CREATE VIEW v AS SELECT 1",
-        "CREATE TABLE t (id serial)",
-        "CREATE DOMAIN d AS int CHECK (VALUE > 0)",
-        "CREATE FUNCTION f(int DEFAULT 1) RETURNS int RETURN 1",
-    ] {
-        let error = client.execute(statement).err().unwrap();
-        assert!(error.to_string().contains("needs all nodes"), "{statement}: {error}");
-    }
+    let statement = "CREATE EXTENSION tsm_system_rows";
+    let error = Client::connect(cluster.address()).unwrap().execute(statement).err().unwrap();
+    assert!(error.to_string().contains("needs all nodes"), "{error}");
     drop(cluster);
     let cluster = Cluster::start(directory.path(), 2).unwrap();
-    assert_eq!(
-        run(&mut Client::connect(cluster.address()).unwrap(), "CREATE VIEW v AS SELECT 1; TABLE v"),
-        "1"
-    );
+    run(&mut Client::connect(cluster.address()).unwrap(), statement);
 }
 
 #[test]

@@ -1,15 +1,13 @@
 //! One of three nodes is killed, paused or restarted, and the clients of the others go on.
 
-use std::sync::Mutex;
-
-use rand::Rng;
-use tests::client::{Client, ClientError};
+use tests::client::Client;
 use tests::nodes::Nodes;
 use tests::process::Signal;
 
 use super::load::under_load;
+use super::transfers::Transfers;
 use super::{
-    ATTEMPTS, ITEMS, SERIALIZATION_FAILURE, await_rows, cluster, define, directory, extend_items,
+    ATTEMPTS, SERIALIZATION_FAILURE, await_rows, cluster, define, directory,
     is_serialization_failure, others, refusal, run,
 };
 
@@ -275,95 +273,13 @@ fn sequences_advisory_locks_schemas_foreign_keys_notifications_and_indexes_stay_
     await_rows(&mut client, "SELECT count(*) FROM tagged WHERE tag = 'last'", "30");
 }
 
-/// pgbench's TPC-B transaction, a statement at a time.
-fn transfer(client: &mut Client, total: &Mutex<i64>) -> Result<(), ClientError> {
-    let mut random = rand::rng();
-    let (account, teller, delta) =
-        (random.random_range(1..=100), random.random_range(1..=10), random.random_range(1..100));
-    for sql in [
-        "BEGIN".to_owned(),
-        format!("UPDATE accounts SET balance = balance + {delta} WHERE id = {account}"),
-        format!("SELECT balance FROM accounts WHERE id = {account}"),
-        format!("UPDATE tellers SET balance = balance + {delta} WHERE id = {teller}"),
-        format!("INSERT INTO history VALUES ({delta})"),
-        "COMMIT".to_owned(),
-    ] {
-        client.execute(&sql)?;
-    }
-    *total.lock().unwrap() += delta;
-    Ok(())
-}
-
 #[test]
 fn a_rolling_restart_gives_no_error_to_the_clients_of_other_nodes() {
     let directory = directory();
-    restart_under_transfers(&mut Nodes::new(directory.path()).grown_to(3));
-}
-
-#[test]
-fn a_rolling_upgrade_loses_nothing() {
-    let Some(program) = std::env::var_os("PARTITA_OLD_BIN") else {
-        return tests::skip("the rolling upgrade, since PARTITA_OLD_BIN is not set");
-    };
-    let directory = directory();
-    let mut nodes = Nodes::new(directory.path());
-    nodes.use_program(program.into());
-    let mut nodes = nodes.grown_to(3);
-    let index = "CREATE INDEX lagging ON items (id, v) WITH (scope = global, maintenance = async)";
-    let texts = "ALTER TABLE items ADD CHECK (id > -9); CREATE INDEX doubled ON items ((2 * id)); \
-                 CREATE VIEW first AS SELECT id FROM items WHERE 2 * id = 2";
-    define(&nodes, &format!("{ITEMS}; {index}; {texts}"));
-    nodes.use_program(tests::partita::binary().into());
-    restart_under_transfers(&mut nodes);
-    let mut client = nodes.client(0);
-    extend_items(&mut client, 101);
-    await_rows(&mut client, "SELECT count(*) FROM partita.verify_index('lagging')", "0");
-    // Refused until all nodes have reported the new protocol.
-    await_rows(&mut client, "ALTER SYSTEM SET partita.timestamps = local", "");
-    extend_items(&mut client, 102);
-    await_rows(&mut client, "CREATE VIEW second AS TABLE first; TABLE second", "1");
-    await_rows(&mut client, "SELECT count(*) FROM partita.verify_index('doubled')", "0");
-}
-
-/// Restarts each of three nodes, while the clients of the others transfer.
-fn restart_under_transfers(nodes: &mut Nodes) {
-    define(
-        nodes,
-        "CREATE TABLE accounts (id int PRIMARY KEY, balance int) WITH (partitions = 6); INSERT \
-         INTO accounts SELECT generate_series(1, 100), 0; CREATE TABLE tellers (id int PRIMARY \
-         KEY, balance int) WITH (partitions = 6); INSERT INTO tellers SELECT generate_series(1, \
-         10), 0; CREATE TABLE history (delta int) WITH (partitions = 6)",
-    );
-    let total = Mutex::new(0);
-    for_each_node(nodes, |nodes, node| {
-        let mut restart = || {
-            let clients = (0..4).map(|at| nodes.client(others(node)[at % 2])).collect();
-            let tallies = under_load(
-                clients,
-                |client, _| transfer(client, &total),
-                |load| {
-                    nodes.stop(node);
-                    load.await_progress();
-                    nodes.start(node);
-                    nodes.await_health();
-                },
-            );
-            let errors: Vec<ClientError> =
-                tallies.into_iter().filter_map(|tally| tally.error).collect();
-            assert!(errors.iter().all(is_serialization_failure), "node {node}: {errors:?}");
-            errors.iter().for_each(|error| {
-                eprintln!("the restart of node {node} is repeated after {error}")
-            });
-            errors.is_empty()
-        };
-        assert!(
-            (0..ATTEMPTS).any(|_| restart()),
-            "each restart of node {node} has failed a transaction"
-        );
-    });
-    let sums = "SELECT (SELECT sum(balance) FROM accounts), (SELECT sum(balance) FROM tellers), \
-                (SELECT sum(delta) FROM history)";
-    assert_eq!(run(&mut nodes.client(0), sums), format!("{0}|{0}|{0}", total.lock().unwrap()));
+    let mut nodes = Nodes::new(directory.path()).grown_to(3);
+    let transfers = Transfers::create(&nodes);
+    for_each_node(&mut nodes, |nodes, node| transfers.during_restart(nodes, node));
+    transfers.assert_sums(&mut nodes.client(0));
 }
 
 #[test]

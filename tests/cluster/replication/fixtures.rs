@@ -1,5 +1,5 @@
-//! The directories of `tests/upgrade/fixtures` in replicated clusters: those from before replication grow
-//! to three copies.
+//! The directories of `tests/upgrade/fixtures` in replicated clusters: those from before
+//! replication grow to three copies.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tests::wait;
 use super::{ITEMS, await_copies, directory, extend_items, run};
 use crate::upgrade::{assert_answers, assert_checks, unpack};
 
-/// The addresses that `tests/upgrade/fixtures/write` gives its nodes, and that their directories remember.
+/// The directories remember these addresses, which `tests/upgrade/fixtures/write` gave its nodes.
 const FIXTURE_SUBNET: &str = "127.77.3";
 /// Whoever listens here may use them.
 const FIXTURE_LOCK: &str = "127.77.3.100:7391";
@@ -53,7 +53,7 @@ fn a_node_takes_over_one_process_with_one_worker() {
     await_copies(&mut nodes.client(0), 3);
     nodes.kill(0);
     extend_items(&mut nodes.client(2), 101);
-    assert!(Partita::start(directory.path(), 1).unwrap_err().contains("partita node 14"));
+    assert!(Partita::start(directory.path(), 1).unwrap_err().contains("partita node 15"));
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_cluster_of_format_1_grows_to_three_copies() {
 fn three_killed_nodes_open() {
     let _lock = wait::until(Duration::from_secs(600), || TcpListener::bind(FIXTURE_LOCK).ok())
         .expect("the fixture's addresses");
-    for format in &crate::upgrade::FORMATS[2..] {
+    for format in &crate::upgrade::FORMATS[1..] {
         let directory = unpack(format, "nodes-killed");
         let mut nodes = Nodes::at(directory.path(), FIXTURE_SUBNET);
         let all = ["node-1", "node-2", "node-3"]
