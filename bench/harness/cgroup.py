@@ -10,6 +10,9 @@ from harness.processes import Failure, wait_until
 ROOT = Path("/sys/fs/cgroup")
 PERIOD_MICROSECONDS = 100_000
 
+# The processes that start in such a block stay in its group.
+Entrance = Callable[[], contextlib.AbstractContextManager[None]]
+
 
 @contextlib.contextmanager
 def _group(
@@ -44,10 +47,8 @@ def _inside(group: Path, pid: int) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def limited(
-    name: str, megabytes: int
-) -> Iterator[Callable[[], contextlib.AbstractContextManager[None]]]:
-    """A group with so much memory. What starts in the block that it gives stays in it."""
+def limited(name: str, megabytes: int) -> Iterator[Entrance]:
+    """A group with so much memory."""
     limit = str(megabytes << 20)
     with _group("memory", name, {"memory.limit_in_bytes": limit}, {"memory.max": limit}) as group:
         yield lambda: _inside(group, os.getpid())

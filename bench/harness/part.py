@@ -6,13 +6,15 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from harness import flame_graph, machine, partita, postgres, report
+from harness import cgroup, flame_graph, machine, partita, postgres, report
 from harness.comparison import Comparison
 from harness.measure import Measure
 from harness.partita import ONE_PROCESS, Deployment
 from harness.processes import Failure
 from harness.report import Table
 from harness.servers import Server
+
+MEMORY_MB_LEAST = 384
 
 
 class Kind(enum.Enum):
@@ -65,6 +67,22 @@ class Bench:
             elif not self.flame_graph:
                 servers.append(stack.enter_context(postgres.start(deployment.standbys)))
             yield servers
+
+    @contextlib.contextmanager
+    def limited_pair(self, megabytes: int) -> Iterator[dict[Server, cgroup.Entrance]]:
+        """Starts the servers of `pair`, each in a memory cgroup that includes its file cache."""
+        starts: list[contextlib.AbstractContextManager[Server]] = [partita.start(self.binary)]
+        if self.against:
+            starts.append(partita.start(self.against, name="baseline"))
+        elif not self.flame_graph:
+            starts.append(postgres.start(settings=[f"--shared_buffers={megabytes // 4}MB"]))
+        with contextlib.ExitStack() as stack:
+            entrances = {}
+            for number, start in enumerate(starts):
+                entrance = stack.enter_context(cgroup.limited(str(number), megabytes))
+                with entrance():
+                    entrances[stack.enter_context(start)] = entrance
+            yield entrances
 
     @contextlib.contextmanager
     def comparison(

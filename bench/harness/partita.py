@@ -90,12 +90,13 @@ class Partita(Server):
         if self.sql(f"SELECT partita.wait_healthy('{WAIT_SECONDS_MAX}s')") != "t":
             raise Failure(f"the cluster is not healthy:\n{self.sql('TABLE partita.health')}")
 
-    def disk_megabytes(self) -> int:
-        size = 0
-        for file in self._folder.rglob("*"):
-            with contextlib.suppress(FileNotFoundError):
-                size += file.stat().st_blocks * 512
-        return size >> 20
+    def folder(self) -> Path:
+        return self._folder
+
+    def restart(self) -> None:
+        (process,) = self.processes
+        process.stop_cleanly()
+        process.start()
 
     def resident_megabytes(self, peak: bool = False) -> int:
         return round(sum(machine.resident_megabytes(pid, peak) for pid in self.pids()))

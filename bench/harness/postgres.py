@@ -5,10 +5,11 @@ import os
 import shutil
 import signal
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from harness.installation import postgres_program
-from harness.processes import Failure, background, run, temporary_folder, wait_until
+from harness.processes import Background, Failure, background, run, temporary_folder, wait_until
 from harness.servers import HOST, Server, free_port
 
 SETTINGS = [
@@ -22,19 +23,37 @@ IS_ROOT = os.geteuid() == 0
 AS_OWNER = "setpriv --reuid=postgres --regid=postgres --clear-groups".split() if IS_ROOT else []
 
 
+@dataclass(frozen=True)
+class Postmaster:
+    process: Background
+    port: int
+    data: Path
+    settings: Sequence[str]
+
+
 class Postgres(Server):
     """A primary and its standbys."""
 
     def __init__(self, stack: contextlib.ExitStack, program: Callable[[str], Path]) -> None:
         super().__init__("PostgreSQL")
         self._stack, self._program = stack, program
-        self._postmasters: list[tuple[int, int]] = []
+        self._postmasters: list[Postmaster] = []
 
     def pids(self) -> list[int]:
-        return [pid for pid, _ in self._postmasters]
+        return [postmaster.process.child.pid for postmaster in self._postmasters]
 
     def ports(self) -> list[int]:
-        return [self._postmasters[0][1]]
+        return [self._postmasters[0].port]
+
+    def folder(self) -> Path:
+        return self._postmasters[0].data
+
+    def restart(self) -> None:
+        (postmaster,) = self._postmasters
+        postmaster.process.child.send_signal(signal.SIGINT)
+        postmaster.process.finish()
+        self._postmasters.clear()
+        self.add(postmaster.data, postmaster.settings)
 
     def add(self, data: Path, settings: Sequence[str] = ()) -> None:
         port = free_port()
@@ -46,7 +65,7 @@ class Postgres(Server):
         )
         if not process.is_running():
             raise Failure(f"PostgreSQL does not start:\n{process.output()}")
-        self._postmasters.append((process.child.pid, port))
+        self._postmasters.append(Postmaster(process, port, data, settings))
 
 
 @contextlib.contextmanager

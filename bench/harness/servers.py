@@ -1,10 +1,12 @@
 """A running server of either kind, as the parts see it."""
 
+import contextlib
 import os
 import socket
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from harness import client_output, machine, report
 from harness.installation import postgres_program
@@ -32,6 +34,14 @@ class Server:
         """Where clients connect. They are spread over all of these."""
         raise NotImplementedError
 
+    def folder(self) -> Path:
+        """The folder that holds the data."""
+        raise NotImplementedError
+
+    def restart(self) -> None:
+        """Stops a server of one node cleanly, and starts it again."""
+        raise NotImplementedError
+
     @property
     def port(self) -> int:
         return self.ports()[0]
@@ -43,6 +53,15 @@ class Server:
         """Runs a script in psql. The time leaves out starting psql and connecting."""
         seconds, answer = client_output.psql_timed(self.sql(f"\\timing on\n{script}"))
         return Work(count, seconds, answer=answer)
+
+    def disk_megabytes(self, without: Collection[str] = ()) -> int:
+        """The space of all files, except those directly in folders with these names."""
+        size = 0
+        for file in self.folder().rglob("*"):
+            if file.parent.name not in without:
+                with contextlib.suppress(FileNotFoundError):
+                    size += file.stat().st_blocks * 512
+        return size >> 20
 
     def cpu_seconds(self) -> float:
         try:

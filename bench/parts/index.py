@@ -2,6 +2,7 @@
 
 from parts import (
     application,
+    arrivals,
     backup,
     bulk,
     front_end,
@@ -23,6 +24,7 @@ from parts import (
     sysbench,
     tpch,
     transactions,
+    volume,
 )
 from parts.indexes import secondary_index, vectors
 from parts.placement import layout, regions
@@ -43,7 +45,9 @@ PARTS = [
     bulk.BULK,
     loads.LOADS,
     steady.TAIL,
+    arrivals.ARRIVALS,
     steady.BEYOND_MEMORY,
+    volume.VOLUME,
     steady.AGED_QUEUE,
     steady.ENDURANCE,
     tpch.TPCH,

@@ -1,13 +1,12 @@
 """Transactions over a long time, through checkpoints, and on more data than memory."""
 
-import contextlib
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from harness import cgroup, partita, postgres
+from harness import partita
 from harness.measure import Measure
-from harness.part import Bench, Kind, Part
+from harness.part import MEMORY_MB_LEAST, Bench, Kind, Part
 from harness.pgbench import Load
 from harness.servers import Server, await_quiet, load
 from harness.summary import percentile
@@ -43,17 +42,10 @@ def tail(bench: Bench) -> None:
 
 
 def beyond_memory(bench: Bench) -> None:
-    megabytes = bench.scaled(MEMORY_MB, least=384)
+    megabytes = bench.scaled(MEMORY_MB, MEMORY_MB_LEAST)
     scale = 4 * megabytes // MB_PER_SCALE
-    starts: list[contextlib.AbstractContextManager[Server]] = [
-        partita.start(bench.binary),
-        postgres.start(settings=[f"--shared_buffers={megabytes // 4}MB"]),
-    ]
-    with contextlib.ExitStack() as stack:
-        servers = []
-        for number, start in enumerate(starts):
-            with stack.enter_context(cgroup.limited(str(number), megabytes))():
-                servers.append(stack.enter_context(start))
+    with bench.limited_pair(megabytes) as entrances:
+        servers = list(entrances)
         load(servers, lambda server: simple.load_pgbench(server, scale))
         caption = f"Each server has {megabytes} MB of memory; pgbench's scale is {scale}."
         bench.compare(caption, servers, Measure(TPC_B, simple.tpc_b().run))

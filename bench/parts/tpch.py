@@ -91,8 +91,7 @@ def measure_restarts(bench: Bench, servers: list[Partita]) -> None:
     """After a restart the column cache is empty."""
 
     def first_query_ms(server: Partita, query: str) -> float:
-        server.processes[0].stop_cleanly()
-        server.processes[0].start()
+        server.restart()
         return 1000 * server.timed(query).seconds
 
     names = [server.name for server in servers]

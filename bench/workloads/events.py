@@ -1,0 +1,47 @@
+"""A log of events, whose keys and times ascend and whose other values are random."""
+
+import hashlib
+import random
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from harness.installation import CACHE
+
+TABLE = """CREATE TABLE events (id bigint PRIMARY KEY, created timestamptz, token uuid,
+    account int, kind text, amount numeric(10, 2), url text, details jsonb)"""
+INDEXES = "CREATE INDEX ON events (token); CREATE INDEX ON events (account, created);"
+GROUP_BY = "SELECT kind, count(*), sum(amount) FROM events GROUP BY kind"
+BY_KEY = "SELECT account, amount, url FROM events WHERE id = :id;"
+# pgbench draws only numbers, so each UUID is a hash of its row's key.
+BY_UUID = "SELECT account, amount, url FROM events WHERE token = md5(:id::text)::uuid;"
+
+KINDS = ["view", "click", "search", "purchase", "refund"]
+DEVICES = ["phone", "tablet", "desktop"]
+START = datetime(2025, 1, 1, tzinfo=UTC)
+
+
+def data_file(rows: int) -> Path:
+    """The events in COPY's text format. The file stays in the cache."""
+    file = CACHE / f"events-{rows}.tsv"
+    if not file.exists():
+        CACHE.mkdir(parents=True, exist_ok=True)
+        unfinished = file.with_suffix(".new")
+        source = random.Random(0)
+        with unfinished.open("w") as lines:
+            lines.writelines(_line(key, source) for key in range(1, rows + 1))
+        unfinished.rename(file)
+    return file
+
+
+def _line(key: int, source: random.Random) -> str:
+    below = source.randrange
+    token = hashlib.md5(str(key).encode(), usedforsecurity=False).hexdigest()
+    url = f"https://shop.example.com/category/{below(300)}/item/{below(90_000)}"
+    details = (
+        f'{{"device": "{source.choice(DEVICES)}", "version": {below(30)}, '
+        f'"country": "c{below(80)}", "campaign": {below(900)}}}'
+    )
+    return (
+        f"{key}\t{START + timedelta(seconds=key)}\t{token}\t{below(50_000)}\t"
+        f"{source.choice(KINDS)}\t{below(100_000) / 100:.2f}\t{url}\t{details}\n"
+    )
