@@ -205,6 +205,22 @@ fn named(name: &str) -> CertificateParams {
 }
 
 #[test]
+fn the_channel_is_bound_with_the_hash_of_the_signature() {
+    let directory = directory();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
+    let mut parameters = named("127.0.0.1");
+    // RFC 5280 allows 20 bytes, but clients accept more.
+    parameters.serial_number = Some(vec![1_u8; 30].into());
+    let certificate = parameters.self_signed(&key).unwrap().pem();
+    std::fs::write(path(&directory, "node.key"), key.serialize_pem()).unwrap();
+    for file in ["node.crt", "ca.crt"] {
+        std::fs::write(path(&directory, file), &certificate).unwrap();
+    }
+    let (_partita, verified) = start(&directory, &["--auth", "password"]);
+    admitted(&format!("{verified} password=secret channel_binding=require"));
+}
+
+#[test]
 fn client_certificates_name_their_role() {
     let directory = directory();
     let authority = || {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
-use connector::end_point;
+use connector::{CertificateSubject, end_point};
 use rpc::coordinator_api::SessionTls;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -18,7 +18,6 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ProtocolVersion, RootCertStore, ServerConfig, ServerConnection};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use x509_certificate::X509Certificate;
 
 use crate::wire::socket::Socket;
 
@@ -104,14 +103,13 @@ impl Tls {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "direct TLS without ALPN"));
         }
         let presented = connection.peer_certificates().and_then(<[_]>::first);
-        let client = presented.and_then(|certificate| X509Certificate::from_der(certificate).ok());
-        let client_dn =
-            client.as_ref().and_then(|client| client.subject_name().user_friendly_str().ok());
+        let client = presented.and_then(|certificate| CertificateSubject::of(certificate));
+        let client_dn = client.as_ref().and_then(CertificateSubject::distinguished_name);
         let handshake = Handshake {
             end_point: self.end_point.clone(),
             has_client_certificate: presented.is_some(),
-            common_name: client.and_then(|client| client.subject_common_name()),
-            shown: shown(connection, client_dn.map(|name| format!("/{}", name.replace(", ", "/")))),
+            common_name: client.and_then(|client| client.common_name()),
+            shown: shown(connection, client_dn),
         };
         Ok((stream, handshake))
     }

@@ -31,11 +31,10 @@ struct Limited(HttpClient);
 impl HttpConnector for StallConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let limit = |options: &ClientOptions| options.get_config_value(&ClientConfigKey::Timeout);
-        let connector = ReqwestConnector::default();
         if limit(options) != limit(&ClientOptions::default()) {
-            return connector.connect(options);
+            return client(options.clone());
         }
-        let unlimited = connector.connect(&options.clone().with_timeout_disabled())?;
+        let unlimited = client(options.clone().with_timeout_disabled())?;
         Ok(HttpClient::new(Limited(unlimited)))
     }
 }
@@ -52,6 +51,16 @@ impl HttpService for Limited {
         }
         Ok(HttpResponse::from_parts(head, bytes.into()))
     }
+}
+
+fn client(mut options: ClientOptions) -> object_store::Result<HttpClient> {
+    // The HTTP client needs a default provider. An error says that the process already has one.
+    _ = rustls::crypto::ring::default_provider().install_default();
+    // The client refuses an empty set of system certificates, even for a store without TLS.
+    if rustls_native_certs::load_native_certs().certs.is_empty() {
+        options = options.with_no_system_certificates(true);
+    }
+    ReqwestConnector::default().connect(&options)
 }
 
 /// The longest time that an upload of so many bytes may take.

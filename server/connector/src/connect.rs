@@ -19,12 +19,13 @@ use tokio_postgres::{Client, Config, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_rustls::TlsConnector;
 
+use crate::certificate::end_point;
 use crate::error::{ConnectError, cause};
 use crate::hosts::{Address, DEFAULT_HOST, Host, Socket, SocketOptions};
 use crate::parameters::{Given, Parameters};
 use crate::passwords::{self, PasswordFile};
 use crate::replication::Replication;
-use crate::tls::{Encryption, Tls, end_point};
+use crate::tls::{Encryption, Tls};
 
 const DEFAULT_USER: &str = "postgres";
 const DEFAULT_TIMEOUT_SECONDS: u32 = 10;

@@ -9,12 +9,14 @@
 //! | `hosts` | the list of hosts, and sockets |
 //! | [`passwords`] | the password file, and the forms in which a password is tried |
 //! | `tls`, `verifier` | `sslmode` and its files; the check of the server's certificate |
+//! | `certificate` | a certificate's subject and its hash for channel binding |
 //! | `connect` | the attempts, host by host |
 //! | `replication` | the connection that reads a replication slot |
 //!
 //! Invariants: no error quotes a password. A parameter that asks for protection either has its
 //! effect or is refused.
 
+mod certificate;
 mod connect;
 pub mod error;
 mod hosts;
@@ -25,6 +27,6 @@ mod syntax;
 mod tls;
 mod verifier;
 
+pub use certificate::{CertificateSubject, end_point};
 pub use connect::Connector;
 pub use replication::Replication;
-pub use tls::end_point;

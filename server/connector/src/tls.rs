@@ -5,14 +5,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ring::digest;
 use rustls::ClientConfig;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use webpki::{CertRevocationList, OwnedCertRevocationList};
-use x509_certificate::{SignatureAlgorithm, X509Certificate};
 
 use crate::error::{Result, invalid};
 use crate::parameters::Parameters;
@@ -173,18 +171,4 @@ fn read_all<T: PemObject>(path: &Path) -> Loaded<Vec<T>> {
 
 fn unusable(path: &Path, cause: impl Display) -> String {
     format!("cannot use {}: {cause}", path.display())
-}
-
-/// `tls-server-end-point` of RFC 5929: the certificate hashed with the function of its signature,
-/// SHA-256 at least.
-pub fn end_point(certificate: &[u8]) -> Option<Vec<u8>> {
-    let function = match X509Certificate::from_der(certificate).ok()?.signature_algorithm()? {
-        SignatureAlgorithm::RsaSha1
-        | SignatureAlgorithm::RsaSha256
-        | SignatureAlgorithm::EcdsaSha256 => &digest::SHA256,
-        SignatureAlgorithm::RsaSha384 | SignatureAlgorithm::EcdsaSha384 => &digest::SHA384,
-        SignatureAlgorithm::RsaSha512 => &digest::SHA512,
-        SignatureAlgorithm::Ed25519 | SignatureAlgorithm::NoSignature(_) => return None,
-    };
-    Some(digest::digest(function, certificate).as_ref().to_vec())
 }

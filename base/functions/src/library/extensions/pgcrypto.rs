@@ -1,5 +1,7 @@
 //! pgcrypto: digests, HMAC, password hashes and random bytes.
 
+use base64::Engine;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::tasks::interrupt;
@@ -20,6 +22,9 @@ const DIGITS: &[u8] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqr
 /// A hash cannot be stopped once it has begun, and each step doubles its time: this one takes
 /// several seconds.
 const BCRYPT_COST_MAX: u32 = 17;
+/// The last digit of a bcrypt salt has four spare bits, which are ignored.
+const BCRYPT_BASE64: GeneralPurpose =
+    GeneralPurpose::new(&base64::alphabet::BCRYPT, NO_PAD.with_decode_allow_trailing_bits(true));
 const MISSING: &str = "encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_armor_headers \
                        pgp_key_id pgp_sym_encrypt pgp_sym_encrypt_bytea pgp_sym_decrypt \
                        pgp_sym_decrypt_bytea pgp_pub_encrypt pgp_pub_encrypt_bytea \
@@ -89,7 +94,7 @@ fn hashed_by<D: EagerHash + Digest>(data: &[u8], key: Option<&[u8]>) -> Vec<u8> 
 }
 
 fn crypt(args: &Args<'_>) -> Value {
-    let (password, mut salt) = (args.text(0)?.to_owned(), args.text(1)?.to_owned());
+    let (password, salt) = (args.text(0)?.to_owned(), args.text(1)?.to_owned());
     if salt.starts_with("$2")
         && salt
             .get(4..6)
@@ -101,15 +106,40 @@ fn crypt(args: &Args<'_>) -> Value {
             format!("a bcrypt cost above {BCRYPT_COST_MAX} is not supported"),
         );
     }
-    // PostgreSQL 15 has none of the methods of SHA, and the library truncates salts by bytes.
-    if !salt.is_ascii()
-        || salt.starts_with('$')
-            && !["$1$", "$2a$", "$2b$", "$2y$"].iter().any(|method| salt.starts_with(method))
-    {
-        salt.clear();
-    }
-    let hash = interrupt::detached(move || pwhash::unix::crypt(password, &salt).ok());
+    let hash = interrupt::detached(move || password_hash(&password, &salt));
     hash.map_or_else(|| fail(SqlState::INVALID_PARAMETER_VALUE, "invalid salt"), text)
+}
+
+/// Hashes by the method that `setting` names. The setting is a result of `gen_salt`, or a hash,
+/// which begins with one. Returns `None` if it is neither.
+#[expect(deprecated, reason = "the library marks the weak methods, which PostgreSQL still has")]
+fn password_hash(password: &str, setting: &str) -> Option<String> {
+    if !setting.is_ascii() {
+        return None;
+    }
+    // `crypt3_rs` overflows on control characters. A space is just as invalid in a salt.
+    let setting: &str = &setting.replace(|c: char| c.is_ascii_control(), " ");
+    let hash = match setting.as_bytes() {
+        [b'$', b'2', ..] => return bcrypt_hash(password, setting),
+        [b'$', ..] => crypt3_rs::crypt::md5::hash_with(setting, password),
+        [b'_', ..] => crypt3_rs::crypt::bsdi::hash_with(setting, password),
+        _ => crypt3_rs::crypt::unix::hash_with(setting, password),
+    };
+    hash.ok().map(Into::into)
+}
+
+/// The setting has a version, two digits of cost and 22 of salt, as in `$2a$06$…`.
+fn bcrypt_hash(password: &str, setting: &str) -> Option<String> {
+    let version = match setting.get(..4)? {
+        "$2a$" => bcrypt::Version::TwoA,
+        "$2b$" => bcrypt::Version::TwoB,
+        "$2y$" => bcrypt::Version::TwoY,
+        _ => return None,
+    };
+    let cost = setting.get(4..7)?.strip_suffix('$').filter(|cost| !cost.starts_with('+'))?;
+    let salt = BCRYPT_BASE64.decode(setting.get(7..29)?).ok()?.try_into().ok()?;
+    let hash = bcrypt::hash_with_salt(password, cost.parse().ok()?, salt).ok()?;
+    Some(hash.format_for_version(version))
 }
 
 fn salt(method: &str, rounds: i32) -> Value {
