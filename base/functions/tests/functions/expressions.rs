@@ -1,5 +1,6 @@
 //! Expressions against what PostgreSQL 15 answers: each pair of lines in `tests/expressions/*.txt`
-//! is an expression and its type and value, or its error.
+//! is an expression and its type and value, or its error. Each is evaluated over columns, and also
+//! as a `ScalarExpression` if it compiles to one.
 
 #![allow(clippy::unwrap_used, reason = "all of this is tests")]
 
@@ -18,10 +19,21 @@ use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::physical_planning_context::PhysicalPlanningContext;
 use datafusion::physical_expr::create_physical_expr;
 use functions::context::{ExprContext, ParameterTypes, SessionSettings};
+use functions::evaluation::scalar::ScalarExpression;
 use functions::resolve::{self, registry};
 
 /// 2024-03-05 12:34:56.789 UTC, at which all tests run.
 const NOW: i64 = 1_709_642_096_789_000;
+/// At least this share of the cases must call a function or an operator as a `ScalarExpression`.
+/// The others fail or become constants when they are bound, or need columns.
+const SCALAR_PERCENT_MIN: usize = 50;
+
+/// What each evaluator answers for one expression.
+struct Answers {
+    columnar: String,
+    scalar: Option<String>,
+    is_constant: bool,
+}
 
 fn settings() -> SessionSettings {
     let mut settings = SessionSettings {
@@ -58,7 +70,7 @@ fn check_names(expr: &datafusion::logical_expr::Expr) {
     .unwrap();
 }
 
-fn evaluate(text: &str) -> String {
+fn evaluate(text: &str) -> Answers {
     use common::error::SqlError;
     let settings = settings();
     let parameters = ParameterTypes::default();
@@ -66,13 +78,17 @@ fn evaluate(text: &str) -> String {
     let bound = reader::read(&cx, text).and_then(|e| resolve::settle_unknown(&cx, e));
     let bound = match bound {
         Ok(bound) => bound,
-        Err(error) => return format!("ERROR {} {error}", error.sqlstate()),
+        Err(error) => {
+            let columnar = format!("ERROR {} {error}", error.sqlstate());
+            return Answers { columnar, scalar: None, is_constant: false };
+        }
     };
     check_names(&bound.expr);
     let mut config = ConfigOptions::new();
     config.extensions.insert(settings.clone());
+    let config = Arc::new(config);
     let mut props = ExecutionProps::new();
-    props.config_options = Some(Arc::new(config));
+    props.config_options = Some(Arc::clone(&config));
     let schema = DFSchema::empty();
     let run = || {
         let physical = create_physical_expr(
@@ -89,18 +105,27 @@ fn evaluate(text: &str) -> String {
         assert_eq!(*array.data_type(), bound.arrow(), "Arrow type of {text}");
         Ok(array)
     };
-    match run() {
-        Ok(array) => {
-            let value = cell(&array, 0, bound.ty).unwrap();
-            let shown = if value.is_null() {
-                "NULL".to_owned()
-            } else {
-                types::value::text_output::to_text(&value, bound.ty, &settings.format)
-            };
-            format!("{} | {shown}", type_name(bound.ty))
-        }
+    let columnar = match run() {
+        Ok(array) => shown(&cell(&array, 0, bound.ty).unwrap(), bound.ty, &settings),
         Err(error) => message(&error),
-    }
+    };
+    let scalar = ScalarExpression::compile(&bound.expr, bound.ty, &[]).map(|expression| {
+        match expression.evaluate(&|_| unreachable!("a case has no inputs"), &config) {
+            Ok(value) => shown(&value, bound.ty, &settings),
+            Err(error) => message(&error),
+        }
+    });
+    let is_constant = matches!(bound.expr, datafusion::logical_expr::Expr::Literal(..));
+    Answers { columnar, scalar, is_constant }
+}
+
+fn shown(value: &Datum, ty: SqlType, settings: &SessionSettings) -> String {
+    let text = if value.is_null() {
+        "NULL".to_owned()
+    } else {
+        types::value::text_output::to_text(value, ty, &settings.format)
+    };
+    format!("{} | {text}", type_name(ty))
 }
 
 /// A set, which is a list in Arrow, as the array of its rows.
@@ -122,6 +147,7 @@ fn expressions_answer_what_postgresql_answers() {
     let only = std::env::var("EXPRESSIONS").ok();
     let mut failures = Vec::new();
     let mut count = 0;
+    let mut scalar_count = 0;
     let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|f| f.unwrap().path()).collect();
     files.sort();
     for file in files
@@ -136,13 +162,22 @@ fn expressions_answer_what_postgresql_answers() {
                 panic!("an expression without its value in {}", file.display())
             };
             count += 1;
-            let found = evaluate(expression);
+            let Answers { columnar, scalar, is_constant } = evaluate(expression);
+            scalar_count += usize::from(scalar.is_some() && !is_constant);
             let expected = expected.strip_prefix("=> ").unwrap();
-            if found != expected {
-                failures.push(format!("{expression}\n   expected {expected}\n   found    {found}"));
+            if columnar != expected || scalar.as_ref().is_some_and(|found| found != expected) {
+                let scalar = scalar.as_deref().unwrap_or("(not compiled)");
+                failures.push(format!(
+                    "{expression}\n   expected {expected}\n   columnar {columnar}\n   scalar   \
+                     {scalar}"
+                ));
             }
         }
     }
     assert!(count > 0);
     assert!(failures.is_empty(), "{} of {count} differ:\n{}", failures.len(), failures.join("\n"));
+    assert!(
+        only.is_some() || scalar_count * 100 >= count * SCALAR_PERCENT_MIN,
+        "only {scalar_count} of {count} cases are computed as scalar expressions"
+    );
 }
