@@ -37,7 +37,7 @@ impl Address {
     }
 }
 
-/// The executor that `PARTITA_TEST_EXECUTOR` forces on the logic and differential tests.
+/// The executor that `PARTITA_TEST_EXECUTOR` forces on the logic tests.
 pub fn forced_executor() -> Option<&'static str> {
     let asked = std::env::var("PARTITA_TEST_EXECUTOR").ok()?;
     Some(

@@ -4,8 +4,7 @@
 //! all), and fails when a difference appears that `differential/known.txt` does not name.
 //! `PARTITA_DIFFERENTIAL_SEED` chooses other statements, `PARTITA_DIFFERENTIAL_FILTER` those whose
 //! feature or text has a word; `PARTITA_DIFFERENTIAL_OUTPUT` names a file that all differences are
-//! written to. Half of the statements run with the batch executor, unless `PARTITA_TEST_EXECUTOR`
-//! chooses one for all.
+//! written to. PostgreSQL answers each statement once, and Partita on each of the [`PATHS`].
 //!
 //! `UPDATE=1 cargo test --workspace --test black_box differential::` runs all of the first seed's
 //! and writes the table into docs/reference/compatibility.md.
@@ -23,10 +22,10 @@ mod privileges;
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use tests::client::{Address, Client, forced_executor};
+use tests::client::{Address, Client};
 use tests::differential::generate::{Source, statements, tables};
 use tests::differential::known::Known;
-use tests::differential::pipeline::{Outcome, run};
+use tests::differential::pipeline::run;
 use tests::differential::random::Random;
 use tests::differential::report::{Difference, Report, replace_table, user_types};
 use tests::differential::signatures::Signatures;
@@ -40,8 +39,17 @@ use tests::postgres::Postgres;
 const SLICE: u64 = 40;
 const FIRST_SEED: u64 = 1;
 const WORKERS: u32 = 3;
-/// The connections that send statements to Partita at a time, by their executors.
-const EXECUTORS: [&str; 2] = ["auto", "batch"];
+/// These settings force each way to run a statement. The first is the default, which the manual's
+/// table counts.
+const PATHS: [&str; 7] = [
+    "SET partita.point_path = on",
+    "SET partita.point_path = off",
+    "SET partita.point_path = off; SET partita.executor = row",
+    "SET partita.point_path = off; SET partita.executor = row; SET enable_indexscan = off",
+    "SET partita.executor = row; SET enable_indexonlyscan = off; SET enable_hashjoin = off",
+    "SET partita.executor = batch",
+    "SET partita.point_path = off; SET partita.executor = batch; SET partita.large_join_rows = 0",
+];
 /// What PostgreSQL may take for a statement.
 const STATEMENT_TIMEOUT: &str = "ALTER DATABASE differential SET statement_timeout = '3s'";
 /// Partita, which may be a debug build, has longer.
@@ -74,27 +82,28 @@ fn postgresql_and_partita_answer_alike() {
     let signatures = Signatures::read(&mut expected, &values);
     let all = statements(&Source { values: &values, signatures: &signatures, seed });
     let chosen = if update { all.iter().collect() } else { slice(&all, seed) };
-    let report = compare(&chosen, &expected_at, partita.address());
+    let reports = compare(&chosen, &expected_at, partita.address());
     let log = partita.process.log_end();
     partita.stop();
 
     let known = Known::read();
-    print_summary(&report, &known);
+    print_summary(&reports, &known);
     assert!(!log.contains("panicked at"), "the server has panicked:\n{log}");
     if update {
         let path = tests::workspace_directory().join("docs/reference/compatibility.md");
         let document = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(&path, replace_table(&document, &report.markdown(&known, &signatures)))
+        std::fs::write(&path, replace_table(&document, &reports[0].markdown(&known, &signatures)))
             .unwrap();
     }
-    let unnamed = report.unnamed(&known);
-    let shown: Vec<String> =
-        unnamed.iter().take(UNNAMED_SHOWN_MAX).map(|difference| show(difference, None)).collect();
+    let mut unnamed = Vec::new();
+    for (path, report) in PATHS.iter().zip(&reports) {
+        unnamed.extend(report.unnamed(&known).iter().map(|found| show(found, path, None)));
+    }
     assert!(
         unnamed.is_empty(),
         "{} differences that differential/known.txt does not name:\n{}",
         unnamed.len(),
-        shown.join("\n")
+        unnamed[..unnamed.len().min(UNNAMED_SHOWN_MAX)].join("\n")
     );
 }
 
@@ -110,66 +119,52 @@ fn slice(all: &[Statement], seed: u64) -> Vec<&Statement> {
         .collect()
 }
 
-/// Sessions that run side by side, each with a part of the statements.
-fn compare(statements: &[&Statement], postgresql: &Address, partita: &Address) -> Report {
-    let share =
-        |first: usize| statements.iter().copied().skip(first).step_by(EXECUTORS.len()).collect();
-    let parts: Vec<Vec<&Statement>> = (0..EXECUTORS.len()).map(share).collect();
+/// Runs the statements in one session for each path, side by side, and reports on each path.
+fn compare(statements: &[&Statement], postgresql: &Address, partita: &Address) -> Vec<Report> {
     let user_types = user_types(
         &mut Client::connect(postgresql).unwrap(),
         &mut Client::connect(partita).unwrap(),
     );
-    let executors = EXECUTORS.map(|executor| Address {
-        executor: forced_executor().or(Some(executor)),
-        ..partita.clone()
-    });
-    let outcomes: Vec<Vec<(Outcome, Outcome)>> = std::thread::scope(|scope| {
-        let sessions = parts.iter().zip(&executors);
-        let running: Vec<_> = sessions
-            .map(|(part, partita)| {
-                (scope.spawn(|| run(postgresql, part)), scope.spawn(|| run(partita, part)))
-            })
-            .collect();
-        running
-            .into_iter()
-            .map(|(expected, found)| {
-                expected.join().unwrap().into_iter().zip(found.join().unwrap()).collect()
-            })
-            .collect()
-    });
-    let mut report = Report { user_types, ..Report::default() };
-    for (statement, (expected, found)) in parts.iter().flatten().zip(outcomes.into_iter().flatten())
-    {
-        report.add(statement, &expected, &found);
-    }
-    report
+    std::thread::scope(|scope| {
+        let sessions = PATHS.map(|path| scope.spawn(move || run(partita, Some(path), statements)));
+        let expected = run(postgresql, None, statements);
+        let mut reports = Vec::new();
+        for session in sessions {
+            let mut report = Report { user_types: user_types.clone(), ..Report::default() };
+            let outcomes = expected.iter().zip(session.join().unwrap());
+            for (statement, (expected, found)) in statements.iter().zip(outcomes) {
+                report.add(statement, expected, &found);
+            }
+            reports.push(report);
+        }
+        reports
+    })
 }
 
-fn print_summary(report: &Report, known: &Known) {
-    for (feature, count) in &report.counts {
+fn print_summary(reports: &[Report], known: &Known) {
+    for (feature, count) in &reports[0].counts {
         println!(
             "{feature}: {} statements, {} equal, {} different, {} refused",
             count.tried, count.equal, count.different, count.refused
         );
     }
-    if let Some(path) = std::env::var_os("PARTITA_DIFFERENTIAL_OUTPUT") {
+    if let Some(file) = std::env::var_os("PARTITA_DIFFERENTIAL_OUTPUT") {
         let mut out = String::new();
-        for difference in &report.differences {
-            _ = writeln!(
-                out,
-                "{}",
-                show(
-                    difference,
-                    known.cause_of(difference).map(|cause| known.0[cause].title.as_str())
-                )
-            );
+        for (path, report) in PATHS.iter().zip(reports) {
+            for difference in &report.differences {
+                let cause = known.cause_of(difference).map(|cause| known.0[cause].title.as_str());
+                _ = writeln!(out, "{}", show(difference, path, cause));
+            }
         }
-        std::fs::write(PathBuf::from(path), out).unwrap();
+        std::fs::write(PathBuf::from(file), out).unwrap();
     }
 }
 
-fn show(difference: &Difference, cause: Option<&str>) -> String {
+fn show(difference: &Difference, path: &str, cause: Option<&str>) -> String {
     let Difference { feature, statement, postgresql, partita, .. } = difference;
     let cause = cause.map(|cause| format!("\n  cause: {cause}")).unwrap_or_default();
-    format!("[{feature}] {statement}\n  postgresql: {postgresql}\n  partita:    {partita}{cause}\n")
+    format!(
+        "[{feature}] {statement}\n  path:       {path}\n  postgresql: {postgresql}\n  \
+         partita:    {partita}{cause}\n"
+    )
 }

@@ -123,7 +123,8 @@ impl Binding {
         let bound = bound.map_err(|e| e.report())?;
         let columns: Arc<[OutputColumn]> = result_columns(&bound.statement).into();
         let has_triggers = triggers::concern(&bound.statement, view, &settings)?;
-        let point = if has_triggers { None } else { PointPlan::plan(&bound, view, &settings)? };
+        let needs_plan = has_triggers || !session.settings.planning().point_path;
+        let point = if needs_plan { None } else { PointPlan::plan(&bound, view, &settings)? };
         let has_consequences =
             has_triggers || foreign_keys::concerns(&bound.statement, view, &settings)?;
         let denied = privileges::refusal(view.state(), session.role(), &needed(statement, &bound));
@@ -163,8 +164,7 @@ impl Binding {
             temporary_schema: settings.temporary_schema.clone(),
         };
         if let Some(around) = locked_value::around(&binding.bound) {
-            let point =
-                if has_triggers { None } else { PointPlan::plan(&around, view, &settings)? };
+            let point = if needs_plan { None } else { PointPlan::plan(&around, view, &settings)? };
             let locking = &binding.bound.locking[0];
             let plan = for_update::counted(locking, &locking.plan, binding.bound.parameters.len());
             binding.around_locked_value =

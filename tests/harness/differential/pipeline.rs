@@ -37,7 +37,8 @@ pub struct Outcome {
 }
 
 /// Sends statements over one connection, whose settings are theirs, and gives the outcome of each.
-pub fn run(address: &Address, statements: &[&Statement]) -> Vec<Outcome> {
+/// The connection first runs `setup`.
+pub fn run(address: &Address, setup: Option<&str>, statements: &[&Statement]) -> Vec<Outcome> {
     let mut outcomes = Vec::with_capacity(statements.len());
     while outcomes.len() < statements.len() {
         let rest = &statements[outcomes.len()..];
@@ -49,6 +50,9 @@ pub fn run(address: &Address, statements: &[&Statement]) -> Vec<Outcome> {
             outcomes.resize(statements.len(), lost);
             break;
         };
+        if let Some(setup) = setup {
+            client.execute(setup).unwrap();
+        }
         for command in settings.commands() {
             client.execute(command).unwrap();
         }

@@ -3,7 +3,8 @@
 //!
 //! The same rows lie in tables of several layouts. Values are constants or parameters of several
 //! types. The second half of the queries runs in a transaction that has changed rows.
-//! `PARTITA_ACCESS_SEED` and `PARTITA_ACCESS_QUERIES` choose other and more queries.
+//! `PARTITA_ACCESS_SEED` and `PARTITA_ACCESS_QUERIES` choose other and more queries. A query runs
+//! on the default path and one other, or on all with `PARTITA_ACCESS_EVERY_PATH=1`.
 
 use tests::client::Client;
 use tests::differential::random::Random;
@@ -12,19 +13,14 @@ use tests::partita::Partita;
 use tests::partita_clauses::without_partita_clauses;
 use tests::postgres::Postgres;
 
+use super::PATHS;
+
 const QUERIES: u64 = 500;
 const SHOWN_MAX: usize = 10;
 
-const SETTINGS: [&str; 6] = [
-    "SET partita.executor = auto",
-    "SET partita.executor = row",
-    "SET partita.executor = batch",
-    "SET partita.executor = batch; SET partita.large_join_rows = 0",
-    "SET partita.executor = row; SET enable_indexonlyscan = off; SET enable_hashjoin = off",
-    "SET partita.executor = row; SET enable_indexscan = off",
-];
 const RESET: &str = "RESET enable_indexonlyscan; RESET enable_hashjoin; RESET enable_indexscan; \
-                     RESET partita.large_join_rows";
+                     RESET partita.large_join_rows; RESET partita.executor; \
+                     RESET partita.point_path";
 
 const COLUMNS: &str = "id int, g smallint NOT NULL, a int, b bigint, n numeric(6,2), m numeric, f \
                        float8, r real, s text, c char(4), d date, at timestamp, tz timestamptz, \
@@ -400,6 +396,15 @@ fn rows(client: &mut Client, sql: &str) -> Vec<Vec<Option<String>>> {
     rows
 }
 
+/// Chooses the paths of one query. It always draws one, so that a seed gives the same queries.
+fn paths(random: &mut Random) -> Vec<&'static str> {
+    let other = *random.pick(&PATHS[1..]);
+    match number_from_environment("PARTITA_ACCESS_EVERY_PATH", 0) {
+        0 => vec![PATHS[0], other],
+        _ => PATHS.to_vec(),
+    }
+}
+
 #[test]
 fn every_access_path_gives_postgresqls_rows() {
     let (seed, count) = (
@@ -426,7 +431,7 @@ fn every_access_path_gives_postgresqls_rows() {
             let sql = statement(&mut random, &mut expected);
             let wanted = rows(&mut expected, &sql);
             answered += u64::from(!wanted.is_empty());
-            for settings in [SETTINGS[0], *random.pick(&SETTINGS[1..])] {
+            for settings in paths(&mut random) {
                 found.execute(&format!("{RESET}; {settings}")).unwrap();
                 let given = rows(&mut found, &sql);
                 if given != wanted {
@@ -445,4 +450,29 @@ fn every_access_path_gives_postgresqls_rows() {
     );
     assert!(answered > count / 3, "only {answered} of {count} queries have rows");
     partita.stop();
+}
+
+/// The plan that `auto_explain` reports is the one that ran, also for a statement that was prepared
+/// or cached under the other value of the setting.
+#[test]
+fn the_point_path_follows_its_setting() {
+    let directory = tempfile::tempdir().unwrap();
+    let partita = Partita::start(directory.path(), 1).unwrap();
+    let mut client = Client::connect(partita.address()).unwrap();
+    let setup = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); \
+                 PREPARE by_key AS SELECT id FROM t WHERE id = 1; LOAD 'auto_explain'; \
+                 SET auto_explain.log_level = notice; SET auto_explain.log_min_duration = 0";
+    client.execute(setup).unwrap();
+    for is_on in [true, false, true] {
+        client.execute(&format!("SET partita.point_path = {is_on}")).unwrap();
+        for sql in ["SELECT id FROM t WHERE id = 1", "EXECUTE by_key"] {
+            client.take_notices();
+            assert_eq!(client.value(sql).unwrap().as_deref(), Some("1"));
+            let ran = format!("{:?}", client.take_notices());
+            let explained = format!("{:?}", client.execute(&format!("EXPLAIN {sql}")).unwrap());
+            for plan in [ran, explained] {
+                assert_eq!(plan.contains("Get: t"), is_on, "{sql}: {plan}");
+            }
+        }
+    }
 }

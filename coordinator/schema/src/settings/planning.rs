@@ -26,6 +26,8 @@ pub struct VectorSearch {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Planning {
     pub executor: Executor,
+    /// A statement that binds a whole key may run without a plan.
+    pub point_path: bool,
     pub index_scans: bool,
     pub index_only_scans: bool,
     pub hash_joins: bool,
@@ -37,6 +39,7 @@ pub struct Planning {
 impl Planning {
     pub(super) const DEFAULT: Self = Self {
         executor: Executor::Auto,
+        point_path: true,
         index_scans: true,
         index_only_scans: true,
         hash_joins: true,
@@ -60,6 +63,7 @@ impl Planning {
             ("partita.executor", "row") => self.executor = Executor::Row,
             ("partita.executor", "batch") => self.executor = Executor::Batch,
             ("partita.executor", _) => self.executor = Executor::Auto,
+            ("partita.point_path", _) => self.point_path = value == "on",
             ("enable_indexscan", _) => self.index_scans = value == "on",
             ("enable_indexonlyscan", _) => self.index_only_scans = value == "on",
             ("enable_hashjoin", _) => self.hash_joins = value == "on",
