@@ -1,59 +1,62 @@
-//! `slt/pending.txt`: the tests that Partita does not pass yet. They are run all the same.
+//! `slt/pending.txt` names the records of logic tests that Partita does not pass yet. They are run
+//! all the same.
 //!
-//! A line is a test's name, the number of its differences, and the reason:
-//! `types/json.slt 12 functions of json`. More differences than that are a failure, and so are none
-//! at all: then the line has to go.
+//! A line is `file | the record's SQL | reason`, and excuses one difference. The SQL is the line
+//! that a failure shows after `[SQL]`. A listed record that passes is a failure too, so the list
+//! can neither outlive a bug nor hide a new one.
 
 use std::collections::BTreeMap;
 
-/// One line.
-#[derive(Clone, Debug, PartialEq, Eq)]
+const LIST: &str = "sql/slt/pending.txt";
+
+/// The listed records of one file.
+#[derive(Clone, Debug, Default)]
 pub struct Pending {
-    /// How many differences there may be.
-    pub differences_max: usize,
-    pub reason: String,
+    records: Vec<String>,
 }
 
 impl Pending {
-    /// Judges a run by its differences. `Ok` holds the text to report.
-    pub fn judge(&self, name: &str, differences: usize) -> Result<String, String> {
-        let Self { differences_max, reason } = self;
-        match differences {
-            0 => Err(format!("{name} passes: take its line out of slt/pending.txt")),
-            _ if differences > *differences_max => Err(format!(
-                "{name} had {differences_max} differences ({reason}), and now has {differences}"
-            )),
-            _ => Ok(format!(
-                "pending {name}: {differences} of {differences_max} differences ({reason})"
-            )),
+    /// Returns the differences of one run that no line excuses.
+    pub fn unlisted(&self, differences: &[String]) -> Vec<String> {
+        let mut unlisted = differences.to_vec();
+        for sql in &self.records {
+            if let Some(at) = unlisted.iter().position(|found| is_about(found, sql)) {
+                unlisted.remove(at);
+            }
         }
+        unlisted
+    }
+
+    /// Returns the unlisted differences of all runs, and a complaint for each listed record that
+    /// differs in none of them.
+    pub fn judge(&self, runs: &[Vec<String>]) -> Vec<String> {
+        let mut failures: Vec<String> = runs.iter().flat_map(|run| self.unlisted(run)).collect();
+        for sql in &self.records {
+            if !runs.iter().flatten().any(|found| is_about(found, sql)) {
+                failures.push(format!("remove from {LIST}, since it does not differ: {sql}"));
+            }
+        }
+        failures
     }
 }
 
-/// The lines by name.
+/// Reads the listed records by file.
 pub fn pending() -> BTreeMap<String, Pending> {
-    parse(
-        &std::fs::read_to_string(crate::crate_directory().join("sql/slt/pending.txt"))
-            .unwrap_or_default(),
-    )
+    parse(&std::fs::read_to_string(crate::crate_directory().join(LIST)).unwrap())
+}
+
+fn is_about(difference: &str, sql: &str) -> bool {
+    difference.lines().any(|line| line.strip_prefix("[SQL] ") == Some(sql))
 }
 
 fn parse(text: &str) -> BTreeMap<String, Pending> {
-    let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines
-        .map(|line| {
-            parse_line(line).unwrap_or_else(|| panic!("not NAME DIFFERENCES REASON: {line}"))
-        })
-        .collect()
-}
-
-fn parse_line(line: &str) -> Option<(String, Pending)> {
-    let (name, rest) = line.split_once(' ')?;
-    let (differences, reason) = rest.trim_start().split_once(' ')?;
-    Some((
-        name.to_owned(),
-        Pending { differences_max: differences.parse().ok()?, reason: reason.trim().to_owned() },
-    ))
+    let mut files = BTreeMap::<String, Pending>::new();
+    for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let fields = line.rsplit_once(" | ").and_then(|(rest, _reason)| rest.split_once(" | "));
+        let (file, sql) = fields.unwrap_or_else(|| panic!("{LIST}: not three fields: {line}"));
+        files.entry(file.to_owned()).or_default().records.push(sql.to_owned());
+    }
+    files
 }
 
 #[cfg(test)]
@@ -61,20 +64,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fewer_differences_pass_and_more_or_none_do_not() {
-        let lines = parse("# comment\n\ntypes/json.slt  12 functions of json\n");
-        let pending = &lines["types/json.slt"];
-        assert_eq!(
-            *pending,
-            Pending { differences_max: 12, reason: "functions of json".to_owned() }
-        );
-        assert!(
-            pending.judge("types/json.slt", 12).is_ok()
-                && pending.judge("types/json.slt", 1).is_ok()
-        );
-        assert!(
-            pending.judge("types/json.slt", 13).is_err()
-                && pending.judge("types/json.slt", 0).is_err()
-        );
+    fn exactly_the_listed_records_must_differ() {
+        let files = parse("# comment\n\na.slt | select 1 | 2 | a reason\n");
+        let failures = |differing: &[&str]| {
+            let run = differing.iter().map(|sql| format!("query failed\n[SQL] {sql}\nat a.slt:1"));
+            files["a.slt"].judge(&[run.collect(), Vec::new()]).len()
+        };
+        assert_eq!(failures(&["select 1 | 2"]), 0);
+        assert_eq!(failures(&[]), 1);
+        assert_eq!(failures(&["select 1 | 2", "select 1 | 2"]), 1);
+        assert_eq!(failures(&["select 1 | 23"]), 2);
     }
 }

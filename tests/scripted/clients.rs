@@ -8,11 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use libtest_mimic::{Failed, Trial};
+use libtest_mimic::Trial;
 use tests::cache;
 use tests::client::Address;
 use tests::partita::Partita;
-use tests::pending::{Pending, pending};
 use tests::postgres::Postgres;
 use tests::process::Process;
 
@@ -20,7 +19,6 @@ const WORKERS: [u32; 2] = [1, 3];
 const SCRIPT_LIMIT: Duration = Duration::from_secs(120);
 
 pub(crate) fn suite() -> Vec<Trial> {
-    let pending = pending();
     let mut trials = Vec::new();
     for script in scripts() {
         let name = format!("clients/{}", script.file_name().unwrap().to_str().unwrap());
@@ -29,28 +27,14 @@ pub(crate) fn suite() -> Vec<Trial> {
             let server = Postgres::start();
             Ok(run(&on_postgres, server.address())?)
         }));
-        match pending.get(&name) {
-            Some(pending) => trials.push(pending_trial(name, script, pending.clone())),
-            None => trials.extend(WORKERS.map(|workers| {
-                let script = script.clone();
-                Trial::test(format!("workers_{workers}::{name}"), move || {
-                    Ok(run_on_partita(&script, workers)?)
-                })
-            })),
-        }
+        trials.extend(WORKERS.map(|workers| {
+            let script = script.clone();
+            Trial::test(format!("workers_{workers}::{name}"), move || {
+                Ok(run_on_partita(&script, workers)?)
+            })
+        }));
     }
     trials
-}
-
-/// Passes as long as the script fails: it reports one difference, its first.
-fn pending_trial(name: String, script: PathBuf, pending: Pending) -> Trial {
-    Trial::test(format!("pending::{name}"), move || {
-        let failed: Vec<String> =
-            WORKERS.iter().filter_map(|workers| run_on_partita(&script, *workers).err()).collect();
-        let summary = pending.judge(&name, failed.len().min(1)).map_err(Failed::from)?;
-        eprintln!("{summary}: {}", failed[0].lines().last().unwrap_or_default());
-        Ok(())
-    })
 }
 
 fn run_on_partita(script: &Path, workers: u32) -> Result<(), String> {

@@ -15,9 +15,9 @@
 //! The files of SQLite's corpus ([`tests::sqlite_corpus`]), if it is given, are
 //! `workers_1::sqlite/FILE` and `workers_3::sqlite/FILE`.
 //!
-//! `slt/pending.txt` names the files that Partita does not pass yet ([`tests::pending`]). On each
-//! target, such a file may have no more differences than are listed, and `pending::FILE` fails once
-//! it has none.
+//! `slt/pending.txt` names the records that Partita does not pass yet ([`tests::pending`]). No
+//! other record may differ on any target. `pending::FILE` runs such a file on one worker and on
+//! three, and fails if a listed record passes on both.
 //!
 //! `UPDATE=1 cargo test --workspace --test scripted -- logic FILE` writes PostgreSQL's answers into
 //! the files.
@@ -80,13 +80,13 @@ fn updates(files: &BTreeMap<String, PathBuf>) -> Vec<Trial> {
 
 fn trials(files: BTreeMap<String, PathBuf>) -> Vec<Trial> {
     let pending = pending();
-    for name in pending.keys().filter(|name| name.ends_with(".slt")) {
+    for name in pending.keys() {
         assert!(files.contains_key(name), "pending.txt names {name}, which is not there");
     }
     let mut trials = Vec::new();
     for (name, path) in files {
         if name != UNREPLICATED {
-            let known = pending.get(&name).map_or(0, |pending| pending.differences_max);
+            let known = pending.get(&name).cloned().unwrap_or_default();
             trials.push(replicated_trial(&name, path.clone(), known));
         }
         if !name.starts_with(PARTITA_ONLY) {
@@ -132,7 +132,7 @@ fn partita_trial(name: &str, path: PathBuf, workers: u32) -> Trial {
 }
 
 /// `known`: the differences that `pending.txt` allows.
-fn replicated_trial(name: &str, path: PathBuf, known: usize) -> Trial {
+fn replicated_trial(name: &str, path: PathBuf, known: Pending) -> Trial {
     Trial::test(format!("nodes_3::{name}"), move || {
         let mut differences = Vec::new();
         for _ in 0..REPLICATED_ATTEMPTS {
@@ -145,7 +145,7 @@ fn replicated_trial(name: &str, path: PathBuf, known: usize) -> Trial {
                 break;
             }
         }
-        if differences.len() <= known { Ok(()) } else { passed(&differences) }
+        passed(&known.unlisted(&differences))
     })
 }
 
@@ -166,24 +166,14 @@ fn sqlite_trials() -> Vec<Trial> {
     trials
 }
 
-/// Passes as long as there are no more differences than there were, with any number of workers.
+/// The trial passes if exactly the listed records differ.
 fn pending_trial(name: &str, path: PathBuf, pending: Pending) -> Trial {
-    let file = name.to_owned();
     let trial = Trial::test(format!("pending::{name}"), move || {
         let runs = WORKERS
             .map(|workers| run_on_partita(&path, workers))
             .into_iter()
             .collect::<Result<Vec<_>, String>>()?;
-        let most = runs
-            .iter()
-            .max_by_key(|differences| differences.len())
-            .map(Vec::as_slice)
-            .unwrap_or_default();
-        match pending.judge(&file, most.len()) {
-            Ok(summary) => eprintln!("{summary}"),
-            Err(problem) => return Err(Failed::from(format!("{problem}\n{}", most.join("\n")))),
-        }
-        Ok(())
+        passed(&pending.judge(&runs))
     });
     trial.with_kind("pending")
 }
