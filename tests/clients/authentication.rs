@@ -196,6 +196,9 @@ fn other_machines_need_a_password_once_the_superuser_has_one() {
             refused(&remote, "no password supplied");
             refused(&format!("{remote} user=other"), "no password supplied");
             admitted(&format!("{remote} password=secret"));
+            let copy = format!("COPY (SELECT 1) TO '{}'", directory.path().join("rows").display());
+            let error = psql::run(&format!("{remote} password=secret"), &copy).unwrap_err();
+            assert!(error.contains("permission denied to COPY"), "{error}");
         }
         None => tests::skip("logins from another address: this machine has only loopback"),
     }

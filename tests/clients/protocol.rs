@@ -2,6 +2,7 @@
 //! settings, portals, and errors that a session survives.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod differences;
 mod portals;
 mod procedures;
 mod result_types;

@@ -40,6 +40,10 @@ pub use self::update::update_file;
 use crate::client::{Address, Answer, Client, ClientError, Report};
 use crate::partita_clauses::{with_many_partitions, without_partita_clauses};
 
+/// The files of this directory show the differences from PostgreSQL that the manual lists. Many
+/// depend on the plan, so their queries are not repeated in other contexts.
+pub const COMPATIBILITY: &str = "compatibility/";
+
 /// In place of a statement: the notices so far.
 const NOTICES: &str = "\\notices";
 
@@ -123,7 +127,9 @@ pub fn run_file(path: &Path, address: &Address, engine: Engine) -> Vec<String> {
 /// How a file's queries are repeated. That is about the language, not about distribution, so a
 /// server with several workers is spared the cost, and so is a run with `PARTITA_LOGIC_CONTEXTS=0`.
 fn repetitions(name: &str, address: &Address, engine: Engine) -> Option<Repetitions> {
-    if crate::number_from_environment("PARTITA_LOGIC_CONTEXTS", 1) == 0 {
+    if crate::number_from_environment("PARTITA_LOGIC_CONTEXTS", 1) == 0
+        || name.starts_with(COMPATIBILITY)
+    {
         return None;
     }
     let workers = || {

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access;
+mod compatibility;
 mod reference;
 
 use std::collections::BTreeSet;

@@ -8,7 +8,8 @@
 //!
 //! The tables of these files are small, so that row plans answer most queries. Three workers
 //! therefore run with the batch executor. `PARTITA_TEST_EXECUTOR` chooses one executor for all; the
-//! files under `slt/partita` show plans, and choose for themselves.
+//! files under `slt/partita` show plans, and choose for themselves. Those under
+//! `slt/compatibility` show what a user gets with the default settings.
 //!
 //! `nodes_3::FILE` runs on a new cluster of three replicated nodes.
 //!
@@ -27,7 +28,7 @@ use std::path::{Path, PathBuf};
 
 use libtest_mimic::{Failed, Trial};
 use tests::client::{Address, forced_executor};
-use tests::logic::{Engine, dump, run_file, update_file};
+use tests::logic::{COMPATIBILITY, Engine, dump, run_file, update_file};
 use tests::nodes::Nodes;
 use tests::partita::Partita;
 use tests::pending::{Pending, pending};
@@ -50,7 +51,8 @@ const VERSION_18: &str = "version_18/";
 
 /// Directories whose files place their rows themselves, or show the order in which triggers,
 /// policies and cursors meet them.
-const NOT_SPREAD: [&str; 5] = [PARTITA_ONLY, "ddl", "roles", "routines", "transactions"];
+const NOT_SPREAD: [&str; 6] =
+    [PARTITA_ONLY, COMPATIBILITY, "ddl", "roles", "routines", "transactions"];
 
 /// The file that checks what a single process shows of replication.
 const UNREPLICATED: &str = "partita/replicas.slt";
@@ -224,7 +226,7 @@ fn on_partita(
     )?;
     let executor = forced_executor()
         .or((workers > 1).then_some("batch"))
-        .filter(|_| !is_below(path, &[PARTITA_ONLY]));
+        .filter(|_| !is_below(path, &[PARTITA_ONLY, COMPATIBILITY]));
     choose_version(path, partita.address());
 
     let mut differences = run(&Address { executor, ..partita.address().clone() })?;

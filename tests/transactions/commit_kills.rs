@@ -212,6 +212,20 @@ fn a_worker_that_dies_at_its_own_commit_is_asked_when_it_is_back() {
     }
 }
 
+#[test]
+fn a_commit_whose_worker_stays_away_has_an_unknown_outcome() {
+    let (_directory, mut cluster) = start();
+    let mut client = connect(cluster.address());
+    run(&mut client, "create table one (id int primary key)");
+    let owner = "select worker from partita.partitions where relation = 'one'::regclass";
+    let owner: usize = client.value(owner).unwrap().unwrap().parse().unwrap();
+    cluster.restart_worker_with(owner - 1, &[(FAIL_POINT, "worker.committed")]).unwrap();
+    assert!(wait::until(PROCESS_LIMIT, || client.execute("select id from one").ok()).is_some());
+    run(&mut client, "begin; insert into one values (1)");
+    let error = client.execute("commit").unwrap_err().to_string();
+    assert!(error.starts_with("40003"), "{error}");
+}
+
 /// A transaction that makes a table, and writes rows there and elsewhere.
 #[test]
 fn schema_changes_and_rows_have_one_outcome_whenever_their_coordinator_dies() {

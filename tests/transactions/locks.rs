@@ -104,6 +104,7 @@ fn a_deadlock_over_workers_has_one_victim() {
         let took = clock.monotonic();
         assert_eq!(codes.iter().filter(|code| *code == "40P01").count(), 1, "{codes:?}");
         assert_eq!(codes.iter().filter(|code| *code == "00000").count(), size - 1, "{codes:?}");
+        assert_eq!(codes[size - 1], "40P01", "the youngest transaction is the victim");
         assert!(took < DEADLOCK_LIMIT + Duration::from_secs(1), "it took {took:?}");
     }
     partita.stop();

@@ -5,19 +5,19 @@ use tests::client::raw::{message, query};
 use super::Turn;
 
 /// Parse and Bind of a statement without parameters.
-fn unsynced(portal: &str, statement: &str) -> Turn {
+pub(super) fn unsynced(portal: &str, statement: &str) -> Turn {
     let parse = message(b'P', format!("\0{statement}\0\0\0").as_bytes());
     let bind = message(b'B', format!("{portal}\0\0\0\0\0\0\0\0").as_bytes());
     [parse, bind].concat()
 }
 
 /// The same, and Sync.
-fn bind(portal: &str, statement: &str) -> Turn {
+pub(super) fn bind(portal: &str, statement: &str) -> Turn {
     [unsynced(portal, statement), message(b'S', b"")].concat()
 }
 
 /// Execute for so many rows (0: all), and Sync.
-fn execute(portal: &str, rows: u32) -> Turn {
+pub(super) fn execute(portal: &str, rows: u32) -> Turn {
     let body = [portal.as_bytes(), b"\0", &rows.to_be_bytes()].concat();
     [message(b'E', &body), message(b'S', b"")].concat()
 }
