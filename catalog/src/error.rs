@@ -127,6 +127,9 @@ pub enum Mismatch {
          data directory"
     )]
     Removed(WorkerId),
+    /// The node could misread what the cluster has stored since its upgrade.
+    #[error("the cluster runs a later release than this node: upgrade the node")]
+    EarlierRelease,
     #[error("another process has registered as worker {0}, with a copy of this data directory")]
     Superseded(WorkerId),
     #[error(

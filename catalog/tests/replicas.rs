@@ -46,6 +46,7 @@ impl Cluster {
         let catalog_role =
             if self.workers.is_empty() { CatalogRole::Founder } else { CatalogRole::Candidate };
         let request = RegisterRequest {
+            protocol: Some(rpc::PROTOCOL),
             id,
             node,
             cluster,

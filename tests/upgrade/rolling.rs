@@ -15,7 +15,17 @@ const OLD_MARK: &str = "partita node 14";
 const NEW_MARK: &str = "partita node 15";
 /// The last release cannot read what this statement stores.
 const NEW_FEATURE: &str = "CREATE EXTENSION tsm_system_rows";
+/// The last release would write other keys into these tables, or route their rows elsewhere.
+const NEW_KEYS: [&str; 3] = [
+    "CREATE TABLE keyed (k labelled PRIMARY KEY)",
+    "CREATE TABLE hashed (k text COLLATE loose) PARTITION BY HASH (k);
+    CREATE TABLE hashed_0 PARTITION OF hashed FOR VALUES WITH (MODULUS 2, REMAINDER 0)",
+    "CREATE TABLE listed (k text COLLATE loose) PARTITION BY LIST (k);
+    CREATE TABLE listed_a PARTITION OF listed FOR VALUES IN ('a')",
+];
 const DEFINITIONS: &str = "
+    CREATE COLLATION loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+    CREATE TYPE labelled AS (label text COLLATE loose);
     CREATE INDEX lagging ON items (id, v) WITH (scope = global, maintenance = async);
     ALTER TABLE items ADD CHECK (id > -9);
     CREATE INDEX doubled ON items ((2 * id));
@@ -61,7 +71,7 @@ fn a_rolling_upgrade_loses_nothing() {
     }
 
     assert_new_feature_works(&nodes);
-    assert_old_release_refuses(&mut nodes, old);
+    assert_old_release_refuses(&mut nodes, old.clone());
     let mut client = nodes.client(0);
     transfers.assert_sums(&mut client);
     assert_eq!(run(&mut client, "CREATE VIEW second AS TABLE first; TABLE second"), "1");
@@ -69,6 +79,17 @@ fn a_rolling_upgrade_loses_nothing() {
         let faults = format!("SELECT count(*) FROM partita.verify_index('{index}')");
         await_rows(&mut client, &faults, "0");
     }
+    assert_old_release_cannot_join(&mut nodes, old);
+}
+
+fn assert_old_release_cannot_join(nodes: &mut Nodes, old: PathBuf) {
+    let member = nodes.rpc_address(1).to_owned();
+    let late = nodes.declare(Role::Node, "late", &["--join", &member]);
+    nodes.use_program(old);
+    nodes.spawn(late);
+    assert_ne!(nodes.await_end(late), Some(0));
+    assert!(nodes.log(late).contains("runs a later release"), "{}", nodes.log(late));
+    assert_eq!(run(&mut nodes.client(0), "SELECT count(*) FROM partita.workers"), "3");
 }
 
 fn assert_new_feature_is_refused(nodes: &Nodes, upgraded_count: usize) {
@@ -76,6 +97,11 @@ fn assert_new_feature_is_refused(nodes: &Nodes, upgraded_count: usize) {
         let report = refusal(&mut nodes.client(node), NEW_FEATURE);
         let expected = if node < upgraded_count { "55000" } else { "0A000" };
         assert_eq!(report.code, expected, "node {node}: {report:?}");
+    }
+    for node in 0..upgraded_count {
+        for creation in NEW_KEYS {
+            assert_eq!(refusal(&mut nodes.client(node), creation).code, "55000", "{creation}");
+        }
     }
 }
 
@@ -85,6 +111,9 @@ fn assert_new_feature_works(nodes: &Nodes) {
     for node in 0..3 {
         assert_eq!(run(&mut nodes.client(node), sample), "5");
     }
+    define(nodes, &NEW_KEYS.join(";"));
+    let duplicate = "INSERT INTO keyed VALUES (ROW('a')), (ROW('A'))";
+    assert_eq!(refusal(&mut nodes.client(1), duplicate).code, "23505");
 }
 
 /// One node creates and alters a table without a key, and all nodes write to it in between.

@@ -160,6 +160,7 @@ impl Registered {
         let (id, log_end, last_timestamp) =
             (stored_id(keeper), keepers.log_end(&known), keeper.last_timestamp());
         let request = RegisterRequest {
+            protocol: Some(rpc::PROTOCOL),
             id,
             node,
             cluster,

@@ -113,6 +113,9 @@ fn registration(
     id: WorkerId,
     request: RegisterRequest,
 ) -> Result<Vec<Change>, Mismatch> {
+    if state.is_upgraded() && request.protocol.is_none_or(|spoken| spoken < rpc::PROTOCOL) {
+        return Err(Mismatch::EarlierRelease);
+    }
     let known = state.worker(id);
     let mut changes =
         if known.is_none() { replacement(state, &request.address)? } else { Vec::new() };
@@ -299,6 +302,7 @@ mod tests {
         let (id, cluster, seen, sql_address, zone, region, catalog_role, lost, adopted) =
             Default::default();
         RegisterRequest {
+            protocol: Some(rpc::PROTOCOL),
             id,
             node,
             cluster,

@@ -48,6 +48,9 @@ pub struct RegisterRequest {
     pub adopted: Vec<GroupId>,
     /// The highest commit timestamp in its log: the oracle starts above it.
     pub last_timestamp: Timestamp,
+    /// The sender's [`crate::PROTOCOL`], which version 0.1.0 does not state here.
+    #[serde(default)]
+    pub protocol: Option<u32>,
 }
 
 /// What a node has to do with the catalog's own group.

@@ -147,6 +147,7 @@ async fn the_catalog_answers_over_the_network() {
     let run = client.sequence(Oid(8), SequenceCall::Take(5)).await.unwrap();
     assert_eq!((run.value, run.count, run.increment), (10, 5, 2));
     let request = RegisterRequest {
+        protocol: Some(rpc::PROTOCOL),
         id: None,
         node: NodeId(1),
         cluster: None,

@@ -31,8 +31,9 @@ pub(crate) fn assign_classes(
     for column in columns {
         let ty = column.ty(table);
         column.classes = None;
-        // Version 0.1.0 would ignore these classes, and write other keys into the same index.
-        if has_loose_field(ty) && state.is_upgraded() {
+        if has_loose_field(ty) {
+            // Version 0.1.0 would ignore these classes, and write other keys into the same index.
+            state.require_upgraded("an index over a field with a nondeterministic collation")?;
             // The fields have their own collations, and the others are in code point order.
             (column.classes, column.collator_version) = (Some(of_names()), COLLATOR_VERSION);
         }

@@ -15,7 +15,7 @@ pub(crate) fn with_tokens(table: &Table, index: &Index) -> Option<Index> {
 }
 
 /// The warning for a new index that has no entries.
-pub(crate) fn unused_warning(table: &Table, index: &Index) -> Option<Report> {
+pub(crate) fn unused_warning(index: &Index) -> Option<Report> {
     if index.has_entries() || is_inverted(index) || index.is_vector() {
         return None;
     }

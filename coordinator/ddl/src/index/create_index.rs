@@ -161,7 +161,7 @@ async fn create_one(
         }
         temporary_keys::check_index(&context, &table, &index)?;
         let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
-        let warning = unused_warning(&table, &index).filter(|_| created.is_empty());
+        let warning = unused_warning(&index).filter(|_| created.is_empty());
         let mut changes = vec![Change::CreateIndex(index)];
         changes.extend(map.map(Change::PutPartitionMap));
         changes.push(Change::PutPartitionMap(with_next_epochs(&context.state, &table)?));

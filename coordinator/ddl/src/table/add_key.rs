@@ -156,7 +156,7 @@ async fn add_indexed(
             return Err(Report::unsupported("this unique constraint on a table with rows"));
         };
         let (oid, is_built) = (index.oid, index.state == IndexState::Ready);
-        let warning = unused_warning(&found, &index);
+        let warning = unused_warning(&index);
         new.table.indexes.retain(|i| *i != oid);
         let epochs = with_next_epochs(&context.state, &found)?;
         let mut changes = vec![Change::AlterTable(new.table), Change::CreateIndex(index)];

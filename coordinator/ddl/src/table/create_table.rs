@@ -157,7 +157,7 @@ async fn define(
             query.transpose()?.map(|query| Materialized { query, is_populated: false });
         expiry::settle(&context, &mut table)?;
         storage_hints::check_maintenance(&mut table)?;
-        let unused: Vec<_> = indexes.iter().filter_map(|i| unused_warning(&table, i)).collect();
+        let unused: Vec<_> = indexes.iter().filter_map(unused_warning).collect();
         let oid = table.oid;
         let changes = [creation(NewTable { table, indexes, maps, sequences }), of_parent].concat();
         if propose(session, context.state.version(), &changes).await?.is_some() {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use catalog::objects::declarative_partitions::{PartitionBound, PartitionKey};
+use catalog::objects::declarative_partitions::{PartitionBound, PartitionKey, PartitionStrategy};
 use catalog::objects::{ForeignKey, Table, UniqueConstraint};
 use catalog::state::changes::Change;
 use common::error::Report;
@@ -53,6 +53,10 @@ pub(super) async fn prepare(session: &mut SessionState, table: Oid) -> Result<Ar
     let mut key = key.clone();
     if context.state.children(table.oid).next().is_none() {
         key.orders = locale_orders(&table, &key, &context.settings)?;
+        if key.strategy != PartitionStrategy::Range && !key.orders.is_empty() {
+            // Version 0.1.0 would route the rows by their bytes.
+            context.state.require_upgraded("a partition by a nondeterministic collation")?;
+        }
     }
     let table = Arc::new(Table { partition_key: Some(key.clone()), ..Table::clone(&table) });
     if key.is_declaratively_partitioned {
