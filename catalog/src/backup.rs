@@ -146,6 +146,26 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CatalogError> {
     Ok(rmp_serde::from_slice(bytes)?)
 }
 
+/// Gives each message one encoder and one decoder. Generic ones would be compiled again in each
+/// crate that calls them.
+macro_rules! messages {
+    ($($message:ident),*) => {$(
+        impl $message {
+            /// Returns the message as it is sent.
+            pub fn encode(&self) -> Bytes {
+                encode(self)
+            }
+
+            /// Reads what [`Self::encode`] wrote.
+            pub fn decode(bytes: &[u8]) -> Result<Self, CatalogError> {
+                decode(bytes)
+            }
+        }
+    )*};
+}
+
+messages!(Request, Call, Reply);
+
 /// The entries that a backup keeps.
 pub(crate) fn objects(delta: Delta) -> Vec<Entry> {
     let is_kept = |entry: &Entry| {

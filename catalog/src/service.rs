@@ -543,7 +543,7 @@ impl CatalogApi for CatalogService {
     }
 
     async fn backup(&self, call: Bytes) -> Answer<Bytes> {
-        Ok(crate::backup::encode(&self.backup_call(crate::backup::decode(&call)?)?))
+        Ok(self.backup_call(crate::backup::Call::decode(&call)?)?.encode())
     }
 }
 

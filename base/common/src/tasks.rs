@@ -9,6 +9,7 @@ mod lanes;
 pub mod stack;
 
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -59,18 +60,27 @@ pub fn runtime(name: &str) -> Builder {
 
 /// Starts `future` on the current runtime under a span of that name. Dropping the handle does not
 /// stop the task.
-#[allow(clippy::disallowed_methods, reason = "this is the spawner that everybody else uses")]
 pub fn spawn<F>(name: &'static str, future: F) -> JoinHandle<F::Output>
 where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let future = future.instrument(tracing::debug_span!("task", name));
+    spawn_boxed(name, Box::pin(future))
+}
+
+/// Tokio's code for a task is compiled again for each type of future. The box leaves one type for
+/// each type of result.
+type Task<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+#[allow(clippy::disallowed_methods, reason = "this is the spawner that everybody else uses")]
+fn spawn_boxed<T: Send + 'static>(name: &'static str, future: Task<T>) -> JoinHandle<T> {
+    let span = tracing::debug_span!("task", name);
     if !simulation::is_active() {
-        return tokio::spawn(future);
+        return tokio::spawn(future.instrument(span));
     }
     let node = simulation::current_node();
-    let task = tokio::spawn(simulation::in_node(node, future));
+    let future: Task<T> = Box::pin(simulation::in_node(node, future));
+    let task = tokio::spawn(future.instrument(span));
     simulation::note_started(node, task.abort_handle());
     task
 }
@@ -80,6 +90,10 @@ where
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
+    spawn_blocking_boxed(Box::new(work))
+}
+
+fn spawn_blocking_boxed<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
     if !simulation::is_active() {
         return tokio::task::spawn_blocking(work);
     }

@@ -143,7 +143,7 @@ fn differ<T: Serialize>(old: &T, new: &T) -> bool {
 }
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
-    rmp_serde::to_vec(value).expect("plain data always serialises")
+    rmp_serde::to_vec_named(value).expect("plain data always serialises")
 }
 
 /// Collects the claims of the step from one state to another.

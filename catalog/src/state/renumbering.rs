@@ -114,8 +114,8 @@ pub(crate) fn mentioned(value: &impl Serialize) -> Vec<Oid> {
             .extend(u32::try_from(number).ok().map(Oid).filter(|oid| *oid >= FIRST_USER_OID));
         number
     };
-    rmp_serde::encode::write(&mut std::io::sink(), &Part { value, numbers: &note })
-        .expect("plain data always serialises");
+    // Another kind of writer would compile the encoders of all objects once more.
+    rmp_serde::to_vec(&Part { value, numbers: &note }).expect("plain data always serialises");
     found.into_inner()
 }
 

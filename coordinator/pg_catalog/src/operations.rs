@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use catalog::backup::{self, Call, Reply, Request};
+use catalog::backup::{Call, Reply, Request};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
@@ -42,8 +42,8 @@ pub(crate) async fn call(
                 )
             };
             let reply =
-                coordinator.backup_request(&backup::decode(request).map_err(unreadable)?).await?;
-            return Ok(Datum::Bytea(Vec::from(backup::encode(&reply)).into()));
+                coordinator.backup_request(&Request::decode(request).map_err(unreadable)?).await?;
+            return Ok(Datum::Bytea(Vec::from(reply.encode()).into()));
         }
         ("partita.release_backup", [Datum::Text(name)]) => {
             return match coordinator

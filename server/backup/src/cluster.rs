@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use catalog::backup::{Reply, Request, decode, encode};
+use catalog::backup::{Reply, Request};
 use common::ids::Oid;
 use connector::Connector;
 use connector::error::ConnectError;
@@ -56,7 +56,7 @@ impl Cluster {
     }
 
     pub(crate) async fn call(&self, request: &Request) -> Result<Reply> {
-        let (request, mut deadline) = (encode(request), None);
+        let (request, mut deadline) = (request.encode(), None);
         loop {
             match self.attempt(&request).await {
                 Err(error)
@@ -79,7 +79,7 @@ impl Cluster {
         };
         let row = client.query_one(&statement, &[&request]).await?;
         self.idle.lock().push((client, statement));
-        decode(row.try_get(0)?).map_err(|_| BackupError::Answer)
+        Reply::decode(row.try_get(0)?).map_err(|_| BackupError::Answer)
     }
 
     /// Returns once a database no longer has a schema.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use batch::access::paths::partition_ref;
 use bytes::Bytes;
 use catalog::backup::tenancy::Tenancy;
-use catalog::backup::{self, Call, Reply, Request};
+use catalog::backup::{Call, Reply, Request};
 use catalog::objects::PartitionMap;
 use common::error::Report;
 use common::ids::RelationId;
@@ -48,7 +48,7 @@ impl Coordinator {
     }
 
     async fn ask_catalog(&self, call: &Call) -> Result<Reply, Report> {
-        Ok(backup::decode(&self.catalog.backup(backup::encode(call)).await?)?)
+        Ok(Reply::decode(&self.catalog.backup(call.encode()).await?)?)
     }
 
     async fn change_for_backup(&self, call: &Call) -> Result<Reply, Report> {

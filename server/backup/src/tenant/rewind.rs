@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use catalog::backup::tenancy::{Member, Tenancy};
-use catalog::backup::{Reply, Request, decode, encode, permanent_state_of};
+use catalog::backup::{Reply, Request, permanent_state_of};
 use common::ids::Oid;
 use connector::Connector;
 use connector::error::cause;
@@ -159,9 +159,9 @@ impl Rewind {
 }
 
 async fn describe(client: &Client, table: Oid) -> Result<Tenancy> {
-    let request = encode(&Request::Tenancy(table));
+    let request = Request::Tenancy(table).encode();
     let row = client.query_one("SELECT partita.backup_call($1)", &[&&request[..]]).await?;
-    match decode(row.try_get(0)?) {
+    match Reply::decode(row.try_get(0)?) {
         Ok(Reply::Tenancy(tenancy)) => Ok(tenancy),
         _ => Err(BackupError::Answer),
     }
