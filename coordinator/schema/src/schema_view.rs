@@ -316,6 +316,9 @@ impl SchemaView {
             }),
         });
 
+        // A table that has lost its last partition stays a tree, which refuses older snapshots.
+        let is_tree =
+            table.is_declaratively_partitioned() || self.state.children(table.oid).next().is_some();
         let info = Arc::new(RelationInfo {
             oid: table.oid,
             schema: schema.to_owned(),
@@ -335,11 +338,7 @@ impl SchemaView {
                     ..query_info(&materialized.query)
                 })
             }),
-            tree: self
-                .state
-                .children(table.oid)
-                .next()
-                .map(|_| provider(RowSource::Tree(Arc::clone(table)))),
+            tree: is_tree.then(|| provider(RowSource::Tree(Arc::clone(table)))),
             is_declaratively_partitioned: table.is_declaratively_partitioned(),
             source: provider(RowSource::Table(Arc::clone(table))),
         });
