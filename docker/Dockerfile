@@ -3,12 +3,13 @@ FROM rust:1.95-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc g++ make libc6-dev python3 && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
-# The release profile has no debug information, so the binary is copied as it is.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    cargo build --release --locked --bin partita && cp target/release/partita /usr/local/bin/partita \
+    cargo build --release --locked --bin partita && strip -o /usr/local/bin/partita target/release/partita \
     && packaging/licenses > THIRD-PARTY-LICENSES
 
 FROM debian:trixie-slim
+# Backups to S3 and connections to publishers verify their servers with these certificates.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 RUN useradd --uid 10001 --home-dir /var/lib/partita --create-home partita
 COPY --from=build /usr/local/bin/partita /usr/local/bin/partita
 COPY --from=build /source/LICENSE /source/NOTICE /source/THIRD-PARTY-LICENSES /usr/local/share/doc/partita/

@@ -7,7 +7,7 @@ examples:
   bench/run core/tpc-c --flame-graph tpc-c.svg   where the server's time goes
 
 The exit code is 1 if a transaction failed or answers differed.
-docs/reference/performance.md has the methods.
+docs/develop/benchmarks.md has the methods.
 """
 
 import argparse
@@ -82,7 +82,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--rounds", type=count, metavar="N", help="repetitions; --list has each part's default")
     add("--seconds", type=positive, metavar="S", help="of one run on one server")
     add("--scale", type=positive, default=1.0, metavar="F", help="multiplies the size of the data")
-    add("--markdown", action="store_true", help="print the tables of docs/reference/performance.md")
+    add("--markdown", action="store_true", help="print the tables as Markdown")
     add("--flame-graph", type=path, metavar="FILE.svg", help="profile one measure instead")
     add("--picture", type=path, metavar="FILE.svg", help="draw the curves of the part `scaling`")
     return parser

@@ -134,6 +134,7 @@ impl CatalogCache {
     }
 
     /// The same for a short look, which touches no shared reference count.
+    #[inline]
     pub fn peek(&self) -> impl std::ops::Deref<Target = Arc<CatalogState>> + use<> {
         self.state.load()
     }

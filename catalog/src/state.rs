@@ -142,6 +142,7 @@ impl CatalogState {
         Self { source: Some(Arc::new(whole.clone())), ..self }
     }
 
+    #[inline]
     pub(crate) fn contents(&self) -> &Contents {
         &self.contents
     }
@@ -171,11 +172,13 @@ impl CatalogState {
     }
 
     /// The number of this state.
+    #[inline]
     pub fn version(&self) -> CatalogVersion {
         self.contents.version
     }
 
     /// The number of the last state whose change plans depend on.
+    #[inline]
     pub fn schema_version(&self) -> CatalogVersion {
         self.contents.schema_version
     }

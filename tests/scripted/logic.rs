@@ -9,7 +9,7 @@
 //! The tables of these files are small, so that row plans answer most queries. Three workers
 //! therefore run with the batch executor. `PARTITA_TEST_EXECUTOR` chooses one executor for all; the
 //! files under `slt/partita` show plans, and choose for themselves. Those under
-//! `slt/compatibility` show what a user gets with the default settings.
+//! `slt/compatibility` do too, since some differences belong to one executor.
 //!
 //! `nodes_3::FILE` runs on a new cluster of three replicated nodes.
 //!

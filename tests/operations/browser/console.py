@@ -1,4 +1,4 @@
-"""Uses the console at the given URL in headless Chromium. tests/black_box/operations/console.rs has
+"""Uses the console at the given URL in headless Chromium. tests/operations/console.rs has
 prepared the cluster, and keeps it under load.
 """
 
