@@ -18,7 +18,6 @@
 mod appender;
 mod doubts;
 mod flights;
-mod gathering;
 mod job;
 mod queue;
 pub(crate) mod replicated;

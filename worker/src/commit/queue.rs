@@ -24,10 +24,6 @@ pub(super) struct Queue {
 #[derive(Default)]
 struct State {
     batches: VecDeque<Batch>,
-    /// In those batches.
-    jobs: usize,
-    /// So many jobs the writer waits for.
-    awaited: Option<usize>,
     has_writer: bool,
     is_closed: bool,
 }
@@ -49,12 +45,7 @@ impl Queue {
         if state.is_closed {
             return None;
         }
-        state.jobs += batch.jobs.len();
         state.batches.push_back(batch);
-        let jobs = state.jobs;
-        if state.awaited.take_if(|awaited| *awaited <= jobs).is_some() {
-            self.work.notify_one();
-        }
         (!std::mem::replace(&mut state.has_writer, true)).then(|| Writer(self))
     }
 
@@ -74,11 +65,6 @@ impl Queue {
         }
     }
 
-    /// How many jobs wait.
-    pub(super) fn jobs(&self) -> usize {
-        self.state.lock().jobs
-    }
-
     /// Takes no more batches.
     pub(super) fn close(&self) {
         self.state.lock().is_closed = true;
@@ -94,17 +80,6 @@ impl Queue {
 }
 
 impl Writer<'_> {
-    /// For the pipeline's thread: waits until so many jobs are queued, or no more can come.
-    pub(super) async fn gather(&self, jobs: usize) {
-        loop {
-            match &mut *self.0.state.lock() {
-                state if state.jobs >= jobs || state.is_closed => return,
-                state => state.awaited = Some(jobs),
-            }
-            self.0.work.notified().await;
-        }
-    }
-
     /// The batches of one append.
     pub(super) fn take(&self) -> Vec<Batch> {
         let (mut state, mut jobs, mut taken) = (self.0.state.lock(), 0, Vec::new());
@@ -114,7 +89,6 @@ impl Writer<'_> {
             jobs += batch.jobs.len();
             taken.push(batch);
         }
-        (state.jobs, state.awaited) = (state.jobs - jobs, None);
         drop(state);
         self.0.room.notify_one();
         taken

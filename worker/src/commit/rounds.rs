@@ -1,9 +1,8 @@
 //! The appender of a replicated group: each *round* proposes all batches that are stamped.
 //!
-//! The next round begins when the last is applied, or [a moment later](super::gathering), so that
-//! commits share entries. Only with distant followers do several overlap. A round then waits until
-//! the oracle has passed its timestamps, which holds up no later proposal. Rounds end in their
-//! order.
+//! The next round begins when the last is applied, so that commits share entries. Only with distant
+//! followers do several overlap. A round then waits until the oracle has passed its timestamps,
+//! which holds up no later proposal. Rounds end in their order.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,7 +18,6 @@ use tokio::time::Instant;
 
 use super::appender::{Appender, newest_in, take_apart};
 use super::flights::Flight;
-use super::gathering::Gathering;
 use super::queue::Queue;
 use super::replicated::ReplicatedLog;
 use super::{Batch, Job};
@@ -44,7 +42,6 @@ impl Appender {
     pub(super) async fn replicate(&self, log: &dyn ReplicatedLog, queue: &Queue) {
         let (mut proposed, mut applied) = (FuturesOrdered::new(), FuturesOrdered::new());
         let (mut began, mut is_open) = (Instant::now(), true);
-        let mut gathering = Gathering::default();
         loop {
             let distance = (!proposed.is_empty()).then(|| log.distance());
             let may_begin = distance != Some(None) && proposed.len() < OVERLAPPING_MAX;
@@ -57,20 +54,11 @@ impl Appender {
             tokio::select! {
                 biased;
                 Some(Round { jobs, results, flights, .. }) = applied.next() => {
-                    gathering.note_round(jobs.len() + queue.jobs(), began, Instant::now());
                     self.end(jobs, results, flights);
                 }
                 Some(round) = proposed.next() => applied.push_back(self.wait_out(round)),
                 writer = due, if is_open && may_begin => match writer {
                     Some(writer) => {
-                        if proposed.is_empty()
-                            && applied.is_empty()
-                            && let Some(wait) = gathering.wait(queue.jobs(), Instant::now())
-                            && log.distance().is_none()
-                        {
-                            _ = tokio::time::timeout_at(wait.until, writer.gather(wait.jobs)).await;
-                            gathering.note_wait(wait, Instant::now());
-                        }
                         simulation::blocking_time().await;
                         began = Instant::now();
                         proposed.push_back(self.propose(log, writer.take()).await);
