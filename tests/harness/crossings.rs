@@ -1,8 +1,8 @@
 //! Crossings: random scenarios in which features and sessions meet.
 //!
-//! A seed and the grammar in `tests/transactions/crossings` give a [`script::Script`]: a small schema, and the
-//! steps of up to three sessions in a fixed order. A trial runs the script, records what happened,
-//! and judges that history in two ways:
+//! A seed and the grammar in `tests/transactions/crossings` give a [`script::Script`]: a small
+//! schema, and the steps of up to three sessions in a fixed order. A trial runs the script, records
+//! what happened, and judges that history in two ways:
 //!
 //! - PostgreSQL repeats the steps in the order in which they ended, and must give the same answers
 //!   and final contents. This says nothing where the two servers wait for different things.

@@ -83,6 +83,8 @@ fn a_rolling_upgrade_loses_nothing() {
 }
 
 fn assert_old_release_cannot_join(nodes: &mut Nodes, old: PathBuf) {
+    // With the extension, the node would fail to read the catalog before it registers.
+    define(nodes, "DROP EXTENSION tsm_system_rows");
     let member = nodes.rpc_address(1).to_owned();
     let late = nodes.declare(Role::Node, "late", &["--join", &member]);
     nodes.use_program(old);

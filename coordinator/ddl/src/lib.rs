@@ -39,8 +39,8 @@
 //!   whatever else a statement writes or refers to is locked at its end (`change::object_locks`).
 //! - **Partitioning survives a dump.** `pg_class.reloptions` shows it as storage parameters derived
 //!   from the catalog ([`schema::storage_parameters`]), pg_dump copies them into `WITH (…)`, and
-//!   `definition::storage_parameters` reads them back. docs/use/partitioning.md and docs/use/indexes.md
-//!   list the parameters.
+//!   `definition::storage_parameters` reads them back. docs/use/partitioning.md and
+//!   docs/use/indexes.md list the parameters.
 
 mod change;
 mod cluster_settings;

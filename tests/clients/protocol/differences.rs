@@ -87,11 +87,11 @@ fn a_notice_is_sent_when_its_statement_ends() {
 }
 
 #[test]
-fn an_error_in_a_routine_has_a_context_and_no_inner_position() {
+fn an_error_in_a_routine_has_a_context_and_an_inner_position() {
     let (partita, _directory) = start();
     let error = reply(&mut in_block(&partita), &query("DO 'BEGIN PERFORM nope; END'"), 'E');
     assert!(error.field(b'W').contains("line 1 at PERFORM"), "{}", error.field(b'W'));
-    assert_eq!(error.field(b'p'), "");
+    assert_eq!(error.field(b'p'), "8");
 }
 
 #[test]

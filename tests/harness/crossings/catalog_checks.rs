@@ -1,7 +1,7 @@
 //! The checks that are derived from the catalog when a scenario has ended.
 //!
-//! `tests/transactions/crossings/checks.sql` has one query for each, after a line `-- KIND NAME: description`.
-//! A query returns a label and a statement for each object that it finds.
+//! `tests/transactions/crossings/checks.sql` has one query for each, after a line `-- KIND NAME:
+//! description`. A query returns a label and a statement for each object that it finds.
 
 use super::Failure;
 use super::history::{History, shown};

@@ -1,5 +1,6 @@
 //! The errors that Partita may give where PostgreSQL gives none: conflicts between snapshots, and
-//! what `tests/transactions/crossings/refusals.txt` lists. Any other error is compared with PostgreSQL's answer.
+//! what `tests/transactions/crossings/refusals.txt` lists. Any other error is compared with
+//! PostgreSQL's answer.
 
 use super::history::{Event, History, Isolation};
 

@@ -1,7 +1,7 @@
 //! A search over many seeds. `docs/develop/testing.md` lists its environment variables.
 //!
-//! `tests/transactions/crossings/known.txt` has a line `TARGET SEED REASON` for each seed that is known to fail.
-//! A listed seed that passes fails the search, so the list cannot outlive a fault.
+//! `tests/transactions/crossings/known.txt` has a line `TARGET SEED REASON` for each seed that is
+//! known to fail. A listed seed that passes fails the search, so the list cannot outlive a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,8 +16,8 @@ use super::shrink::shrink;
 use super::trial::{Trial, Trials};
 use crate::number_from_environment;
 
-/// Runs the seeds that `tests/transactions/crossings/seeds.txt` lists for a tier, or what the environment asks
-/// for instead. Panics if any of them fails.
+/// Runs the seeds that `tests/transactions/crossings/seeds.txt` lists for a tier, or what the
+/// environment asks for instead. Panics if any of them fails.
 pub fn search(target: Target, tier: &str) {
     let mut search = Search {
         trials: Trials::start(target),

@@ -1,7 +1,7 @@
 //! The accepted differences from PostgreSQL, read from `known.txt`.
 //!
-//! A paragraph is a cause. Its first line is the sentence that docs/reference/compatibility.md shows, and
-//! each further line is a case:
+//! A paragraph is a cause. Its first line is the sentence that docs/reference/compatibility.md
+//! shows, and each further line is a case:
 //!
 //! ```text
 //! STATEMENT ### POSTGRESQL ### PARTITA [### TOLERANCE]

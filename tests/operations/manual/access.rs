@@ -1,5 +1,5 @@
-//! The table in docs/operate/security.md of who may see and do what: it has every view and function of the
-//! schema `partita`, every route and query of the console, and a server behaves as it says.
+//! The table in docs/operate/security.md of who may see and do what: it has every view and function
+//! of the schema `partita`, every route and query of the console, and a server behaves as it says.
 //!
 //! All confidential values here contain [`SECRET`], which is looked for in each answer.
 

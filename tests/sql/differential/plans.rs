@@ -1,5 +1,5 @@
-//! The statements of `tests/sql/plans`: each gives PostgreSQL's rows, and reads no more than its bound,
-//! at two sizes and on hashed tables.
+//! The statements of `tests/sql/plans`: each gives PostgreSQL's rows, and reads no more than its
+//! bound, at two sizes and on hashed tables.
 
 use tests::client::Client;
 use tests::partita::Partita;

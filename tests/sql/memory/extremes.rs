@@ -1,7 +1,7 @@
 //! No statement ends or stalls the server, however large or deep it or its arguments are.
 //!
-//! The inputs are the tables in `tests/sql/extremes`. Each statement runs with a short timeout, on a
-//! server that is killed if it passes a cap on its memory. It must get an answer or an error that
+//! The inputs are the tables in `tests/sql/extremes`. Each statement runs with a short timeout, on
+//! a server that is killed if it passes a cap on its memory. It must get an answer or an error that
 //! reports no bug.
 
 use std::collections::BTreeMap;
