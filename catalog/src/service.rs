@@ -485,8 +485,8 @@ impl CatalogApi for CatalogService {
         self.sequence_call(sequence, &call)
     }
 
-    async fn register(&self, request: RegisterRequest) -> Answer<Registration> {
-        Ok(self.register_worker(request)?)
+    async fn register(&self, request: Box<RegisterRequest>) -> Answer<Registration> {
+        Ok(self.register_worker(*request)?)
     }
 
     async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()> {

@@ -62,7 +62,7 @@ impl Cluster {
             adopted,
             last_timestamp,
         };
-        let registration = self.service.register(request).await?;
+        let registration = self.service.register(Box::new(request)).await?;
         self.workers.push(registration);
         Ok(registration.id)
     }

@@ -176,7 +176,7 @@ impl Registered {
             adopted,
             last_timestamp,
         };
-        let answer = catalog.register(request).await?;
+        let answer = catalog.register(Box::new(request)).await?;
         let identity =
             Identity { cluster: Some(answer.cluster), seen: Some(answer.position), ..known };
         match append(keeper, identity.frame(Some(answer.id))).await {

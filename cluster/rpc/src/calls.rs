@@ -161,7 +161,7 @@ calls! {
     AllocateIds allocate_ids(count: u32) -> u64;
     AllocateSessionNumbers allocate_session_numbers(count: u32) -> u64;
     Sequence sequence(sequence: Oid, call: SequenceCall) -> SequenceAnswer;
-    Register register(request: RegisterRequest) -> Registration;
+    Register register(request: Box<RegisterRequest>) -> Registration;
     Heartbeat heartbeat(heartbeat: Heartbeat) -> ();
     ReportMembers report_members(group: GroupId, epoch: u64, members: Members) -> ();
     Backup backup(call: Bytes) -> Bytes;

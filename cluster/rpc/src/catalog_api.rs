@@ -214,7 +214,7 @@ pub trait CatalogApi: Send + Sync {
     /// Asks something of a sequence; what is handed out is durable as such before it is answered.
     async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer>;
     /// Registers a worker, unless its directory is not the one that the cluster expects (55000).
-    async fn register(&self, request: RegisterRequest) -> Answer<Registration>;
+    async fn register(&self, request: Box<RegisterRequest>) -> Answer<Registration>;
     /// A worker is alive; one that is not heard of is marked down. 55000 notifies a worker that it
     /// must stop.
     async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()>;

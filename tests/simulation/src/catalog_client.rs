@@ -81,7 +81,7 @@ impl CatalogApi for CatalogClient {
             .await
     }
 
-    async fn register(&self, request: RegisterRequest) -> Answer<Registration> {
+    async fn register(&self, request: Box<RegisterRequest>) -> Answer<Registration> {
         self.call("register", |catalog| async move { catalog.register(request).await }).await
     }
 

@@ -512,7 +512,7 @@ impl CatalogApi for FakeCatalog {
         })
     }
 
-    async fn register(&self, request: RegisterRequest) -> Answer<Registration> {
+    async fn register(&self, request: Box<RegisterRequest>) -> Answer<Registration> {
         self.note(format!("register {}", request.address));
         Ok(Registration {
             id: WorkerId(4 + request.shards),

@@ -163,7 +163,7 @@ async fn the_catalog_answers_over_the_network() {
         adopted: Vec::new(),
         last_timestamp: Timestamp(40),
     };
-    assert_eq!(client.register(request).await.unwrap().id, WorkerId(6));
+    assert_eq!(client.register(Box::new(request)).await.unwrap().id, WorkerId(6));
     let beat = |id| Heartbeat {
         worker: WorkerId(id),
         run: RunId(2),
