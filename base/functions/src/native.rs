@@ -1,8 +1,7 @@
 //! The functions of DataFusion that plans contain, because they mean what PostgreSQL's do.
 //!
 //! A serialised plan names them. The lists also have what DataFusion's rules put in their place,
-//! such as `last_value` for `first_value` over the reverse order. No other function of DataFusion
-//! is linked into the program.
+//! such as `last_value` for `first_value` over the reverse order.
 
 use std::sync::Arc;
 
