@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, Oid, RelationId, Timestamp};
+use common::msgpack;
 use rpc::identity::ClusterId;
 use rpc::maintenance_api::{Exported, Versions};
 use serde::de::DeserializeOwned;
@@ -143,7 +144,7 @@ pub fn encode(value: &impl Serialize) -> Bytes {
 
 /// Reads what [`encode`] wrote.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CatalogError> {
-    Ok(rmp_serde::from_slice(bytes)?)
+    Ok(msgpack::decode(bytes)?)
 }
 
 /// Gives each message one encoder and one decoder. Generic ones would be compiled again in each

@@ -9,6 +9,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use common::error::Report;
 use common::ids::CatalogVersion;
+use common::msgpack;
 use futures::StreamExt;
 use rpc::catalog_api::{CatalogApi, CatalogUpdate, UpdateStream};
 use rpc::identity::{CatalogPosition, ClusterId};
@@ -205,7 +206,7 @@ async fn connect(api: &dyn CatalogApi) -> Result<(CatalogUpdate, UpdateStream), 
 }
 
 fn decode(update: &CatalogUpdate) -> Result<Delta, CatalogError> {
-    Ok(rmp_serde::from_slice(&update.delta)?)
+    Ok(msgpack::decode(&update.delta)?)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::io;
 
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, GroupId, LogPosition, Oid, WorkerId};
+use common::msgpack;
 use common::sqlstate::SqlState;
 use rpc::identity::{ClusterId, NodeId};
 
@@ -36,7 +37,7 @@ pub enum CatalogError {
     #[error("the catalog no longer knows whether it has made this change")]
     ForgottenProposal,
     #[error("catalog message cannot be read: {0}")]
-    Malformed(#[from] rmp_serde::decode::Error),
+    Malformed(#[from] msgpack::DecodeError),
     #[error("catalog entry \"{path}\" cannot be read: {message}")]
     Storage { path: String, message: String },
     #[error("could not use \"{path}\": {source}")]

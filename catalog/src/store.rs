@@ -32,6 +32,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, LogPosition, Oid, Timestamp, WorkerId};
+use common::msgpack;
 use parking_lot::Mutex;
 use redb::StorageBackend;
 use rpc::identity::{ClusterId, NodeId, RunId};
@@ -438,5 +439,5 @@ fn pack(value: &impl Serialize) -> Bytes {
 }
 
 fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
-    rmp_serde::from_slice(bytes).map_err(Fault::damaged)
+    msgpack::decode(bytes).map_err(Fault::damaged)
 }

@@ -19,6 +19,7 @@ use catalog::transaction_state::TransactionState;
 use common::ids::{
     CatalogVersion, GroupId, Oid, PartitionId, RelationId, ShardId, Timestamp, TransactionId,
 };
+use common::msgpack;
 use common::user_types::Lookup;
 use proptest::prelude::*;
 use serde::Serialize;
@@ -29,7 +30,7 @@ const TRANSACTION: TransactionId = TransactionId(7);
 
 /// An object from its first fields; the others take their defaults.
 fn from_fields<T: DeserializeOwned>(fields: &impl Serialize) -> T {
-    rmp_serde::from_slice(&rmp_serde::to_vec(fields).unwrap()).unwrap()
+    msgpack::decode(&rmp_serde::to_vec(fields).unwrap()).unwrap()
 }
 
 fn table(id: u32, schema: Oid, name: &str) -> Table {

@@ -22,6 +22,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use common::error::SqlError;
+use common::msgpack;
 use partition::bounds::Bounds;
 use partition::routing_map::RoutingMap;
 use tokio::time::Instant;
@@ -40,7 +41,7 @@ pub enum Error {
     #[error(transparent)]
     Postgres(#[from] tokio_postgres::Error),
     #[error("the routing map cannot be read: {0}")]
-    Map(#[from] rmp_serde::decode::Error),
+    Map(#[from] msgpack::DecodeError),
     #[error("invalid partition key: {0}")]
     Key(String),
 }
@@ -128,7 +129,7 @@ where
                 .await?
                 .query_one("SELECT partita.routing_map($1::text::regclass)", &[&table])
                 .await?;
-            let map: RoutingMap = rmp_serde::from_slice(row.try_get(0)?)?;
+            let map: RoutingMap = msgpack::decode(row.try_get(0)?)?;
             let bounds = Bounds::new(map.lowers.clone());
             self.maps.insert(table.to_owned(), (map, bounds));
         }

@@ -18,6 +18,7 @@ use catalog::client::CatalogCache;
 use catalog::error::MISMATCH;
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, GroupId, LogPosition, ShardId, WorkerId};
+use common::msgpack;
 use common::sqlstate::SqlState;
 use rpc::beat::{REPORT, beat, before_beat};
 use rpc::catalog_api::{CatalogApi, CatalogRole, Heartbeat, RegisterRequest};
@@ -58,7 +59,7 @@ impl Identity {
     pub fn read(engine: &Engine) -> Result<Option<Self>, Report> {
         let read = engine
             .metadata(ShardId(0), IDENTITY_KEY)
-            .map(|stored| rmp_serde::from_slice(&stored))
+            .map(|stored| msgpack::decode(&stored))
             .transpose();
         read.map_err(|error| {
             Report::new(

@@ -22,6 +22,7 @@ pub mod ids;
 pub mod interned;
 pub mod interval;
 pub mod machine;
+pub mod msgpack;
 pub mod numeric;
 pub mod ranges;
 pub mod row;

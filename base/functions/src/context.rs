@@ -15,6 +15,7 @@ use std::sync::{Arc, LazyLock};
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
+use common::msgpack;
 use common::types::{Scalar, SqlType};
 use common::user_types::UserTypes;
 use common::user_types::extensions::{Extension, Extensions};
@@ -243,12 +244,13 @@ impl SessionSettings {
     }
 
     /// Reads what [`Self::to_bytes`] wrote; `None` when it is something else.
-    pub fn from_bytes(mut bytes: &[u8]) -> Option<Self> {
-        let wire: WireSettings = rmp_serde::from_read(&mut bytes).ok()?;
-        let xml: XmlSettings = if bytes.is_empty() {
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let mut reader = msgpack::Reader::new(bytes);
+        let wire = WireSettings::deserialize(&mut reader).ok()?;
+        let xml = if reader.is_at_end() {
             XmlSettings::default()
         } else {
-            rmp_serde::from_slice(bytes).ok()?
+            XmlSettings::deserialize(&mut reader).ok()?
         };
         let time_zone = match wire.time_zone.strip_prefix('@') {
             Some(seconds) => TimeZone::Fixed(seconds.parse().ok()?),

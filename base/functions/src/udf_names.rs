@@ -8,6 +8,7 @@
 
 use common::collations::Collation;
 use common::enums::EnumType;
+use common::msgpack;
 use common::types::{SCALARS, Scalar, SqlType};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -98,7 +99,7 @@ fn hex_of(definition: &impl Serialize) -> String {
 pub(crate) fn of_hex<T: DeserializeOwned>(text: &str) -> Option<T> {
     let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
     let bytes = (0..text.len()).step_by(2).map(byte).collect::<Option<Vec<u8>>>()?;
-    rmp_serde::from_slice(&bytes).ok()
+    msgpack::decode(&bytes).ok()
 }
 
 /// Reads what [`write_types`] wrote.

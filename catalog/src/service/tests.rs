@@ -2,6 +2,7 @@
 
 use common::clock::{ManualClock, SystemClock};
 use common::ids::{Epoch, PartitionId, RelationId, ShardId, TransactionId};
+use common::msgpack;
 
 use super::*;
 use crate::objects::{Partition, PartitionMap};
@@ -28,7 +29,7 @@ async fn a_watch_sends_only_what_has_changed() {
     updates.next().await.unwrap().unwrap();
     service.heard_of_coordinator("new".to_owned(), "host:1".to_owned()).unwrap();
     let delta: crate::state::delta::Delta =
-        rmp_serde::from_slice(&updates.next().await.unwrap().unwrap().delta).unwrap();
+        msgpack::decode(&updates.next().await.unwrap().unwrap().delta).unwrap();
     assert_eq!(
         delta.entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(),
         ["coordinator/new"]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::collations::CollationDefinition;
 use common::ids::{GroupId, Oid, RelationId, TransactionId, WorkerId};
+use common::msgpack;
 use common::user_types::UserType;
 use common::user_types::extensions::InstalledExtension;
 use common::user_types::text_search::SearchObject;
@@ -220,7 +221,7 @@ pub fn serialize(changes: &[Change]) -> Bytes {
 
 /// Reads what [`serialize`] wrote.
 pub fn deserialize(bytes: &[u8]) -> Result<Vec<Change>, CatalogError> {
-    Ok(rmp_serde::from_slice(bytes)?)
+    Ok(msgpack::decode(bytes)?)
 }
 
 /// A change of roles and privileges.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use common::ids::{
     CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId, WorkerId,
 };
+use common::msgpack;
 use imbl::ordmap::DiffItem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -167,7 +168,7 @@ impl Id for String {
     }
 }
 
-fn write<K: Id, T: Serialize>(
+fn write<K: Id, T: Serialize + 'static>(
     kind: &str,
     from: &Collection<K, T>,
     to: &Collection<K, T>,
@@ -228,7 +229,7 @@ fn pack<T: Serialize>(value: &T) -> Bytes {
 }
 
 fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    rmp_serde::from_slice(bytes).map_err(|error| error.to_string())
+    msgpack::decode(bytes).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

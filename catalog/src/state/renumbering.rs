@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use common::composites::{relation_of_row_type, row_type_oids};
 use common::definitions::{DEFINITION_TEXT, Stored};
 use common::ids::{FIRST_USER_OID, Oid};
+use common::msgpack;
 use serde::de::DeserializeOwned;
 use serde::ser::{
     Serialize, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant, SerializeTuple,
@@ -101,7 +102,7 @@ impl Numbers {
     ) -> Result<T, CatalogError> {
         let bytes = rmp_serde::to_vec(&Part { value, numbers: &|old| self.renumber(old) })
             .expect("plain data always serialises");
-        Ok(rmp_serde::from_slice(&bytes)?)
+        Ok(msgpack::decode(&bytes)?)
     }
 }
 
@@ -368,9 +369,8 @@ mod tests {
         let expected = "select '20001', nextval('50001'::regclass) from \u{1}50002 where a = '''' \
                         or b = 'x\u{1}'";
         assert_eq!(numbers.renumbered(&text).unwrap(), text);
-        let definition = |sql: &str| -> Stored {
-            rmp_serde::from_slice(&rmp_serde::to_vec(sql).unwrap()).unwrap()
-        };
+        let definition =
+            |sql: &str| -> Stored { msgpack::decode(&rmp_serde::to_vec(sql).unwrap()).unwrap() };
         assert_eq!(numbers.renumbered(&definition(&text)).unwrap(), definition(expected));
         assert_eq!(
             rmp_serde::to_vec(&definition(&text)).unwrap(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{GroupId, ReplicaId, WorkerId};
+use common::msgpack;
 use common::sqlstate::SqlState;
 use openraft::{AsyncRuntime, Config, OptionalSend, SnapshotPolicy, StepDownPolicy, TokioRuntime};
 use serde::de::DeserializeOwned;
@@ -105,7 +106,7 @@ pub(crate) fn pack(value: &impl Serialize) -> Bytes {
 }
 
 pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Report> {
-    rmp_serde::from_slice(bytes).map_err(|error| {
+    msgpack::decode(bytes).map_err(|error| {
         Report::new(SqlState::DATA_CORRUPTED, format!("replication data cannot be read: {error}"))
     })
 }

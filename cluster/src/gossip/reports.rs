@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::WorkerId;
+use common::msgpack;
 use foca::{BroadcastHandler, Invalidates};
 use parking_lot::Mutex;
 use rpc::host_api::Rumour;
@@ -81,14 +82,14 @@ pub(super) struct Reports(Arc<Mutex<BTreeMap<WorkerId, NodeReport>>>);
 
 impl BroadcastHandler<Member> for Reports {
     type Key = NodeReport;
-    type Error = rmp_serde::decode::Error;
+    type Error = msgpack::DecodeError;
 
     fn receive_item(
         &mut self,
         data: &[u8],
         _: Option<&Member>,
     ) -> Result<Option<NodeReport>, Self::Error> {
-        let (report, mut known) = (rmp_serde::from_slice::<NodeReport>(data)?, self.0.lock());
+        let (report, mut known) = (msgpack::decode::<NodeReport>(data)?, self.0.lock());
         if known.get(&report.member.worker).is_some_and(|known| !report.invalidates(known)) {
             return Ok(None);
         }

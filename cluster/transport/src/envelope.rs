@@ -11,6 +11,7 @@
 
 use bytes::Bytes;
 use common::error::Report;
+use common::msgpack;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -96,8 +97,7 @@ impl Envelope {
     /// The error, if it is one.
     pub(crate) fn report(&self) -> Option<Report> {
         let unreadable = |_| Report::internal(String::from_utf8_lossy(&self.error));
-        (!self.error.is_empty())
-            .then(|| rmp_serde::from_slice(&self.error).unwrap_or_else(unreadable))
+        (!self.error.is_empty()).then(|| msgpack::decode(&self.error).unwrap_or_else(unreadable))
     }
 
     /// The bytes, or the error that came instead.
@@ -113,7 +113,7 @@ impl Envelope {
 
 /// The value in a body.
 pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Answer<T> {
-    Ok(rmp_serde::from_slice(body).map_err(|e| RpcError::Decode(e.to_string()))?)
+    Ok(msgpack::decode(body).map_err(|e| RpcError::Decode(e.to_string()))?)
 }
 
 pub(crate) fn cluster_to_bytes(cluster: Option<ClusterId>) -> Bytes {

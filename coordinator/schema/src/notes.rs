@@ -21,6 +21,7 @@ use catalog::objects::streams::Actions;
 use common::definitions::Stored;
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, GroupId, Oid, RelationId};
+use common::msgpack;
 use common::types::SqlType;
 use common::user_types::UserTypes;
 use common::user_types::extensions::Extension;
@@ -150,7 +151,7 @@ impl NotedTable {
 
     /// Reads what [`Self::encode`] wrote.
     pub fn decode(bytes: &[u8]) -> Result<Self, Report> {
-        rmp_serde::from_slice(bytes).map_err(|_| damaged())
+        msgpack::decode(bytes).map_err(|_| damaged())
     }
 }
 

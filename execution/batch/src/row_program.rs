@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::msgpack;
 use common::row::{decode_row, encode_row};
 use common::types::{Scalar, SqlType};
 use datafusion::logical_expr::Expr;
@@ -79,7 +80,7 @@ impl RowProgram<RowExpression> {
     /// Reads what [`RowProgram::encode`] wrote.
     pub fn decode(code: &[u8]) -> Result<Self, Report> {
         let encoded: RowProgram<Bytes> =
-            rmp_serde::from_slice(code).map_err(|e| Report::internal(e.to_string()))?;
+            msgpack::decode(code).map_err(|e| Report::internal(e.to_string()))?;
         let types = [&encoded.columns[..], &encoded.arguments].concat();
         encoded.map(|code, ty| {
             stored_expression::compiled(&stored_expression::decode(&code)?, ty, &types)

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use common::ids::{CatalogVersion, LogPosition, ShardId, Timestamp};
+use common::msgpack;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::{Engine, Frame, Record};
@@ -64,7 +65,7 @@ impl Saved {
 
 impl Capture {
     pub(crate) fn load(engine: &Engine) -> Result<Self> {
-        let stored = engine.metadata(SHARD, SAVED_KEY).map(|it| rmp_serde::from_slice(&it));
+        let stored = engine.metadata(SHARD, SAVED_KEY).map(|it| msgpack::decode(&it));
         let saved: Saved = (stored.transpose())
             .map_err(|error| WorkerError::Background(error.to_string()))?
             .unwrap_or_default();

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, PartitionId, RelationId, ShardId, Timestamp};
+use common::msgpack;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::{Engine, Record};
@@ -52,7 +53,7 @@ pub(crate) struct Stored {
 impl Stored {
     pub(crate) fn load(engine: &Engine) -> Result<Self> {
         let Some(bytes) = engine.metadata(SHARD, KEY) else { return Ok(Self::default()) };
-        rmp_serde::from_slice(&bytes).map_err(|error| {
+        msgpack::decode(&bytes).map_err(|error| {
             WorkerError::Background(format!("the seals of handovers cannot be read: {error}"))
         })
     }

@@ -44,6 +44,7 @@ use bytes::Bytes;
 use catalog::state::changes;
 use common::error::SqlError;
 use common::ids::{CatalogVersion, GroupId, LogPosition, Oid, RelationId, ShardId, Timestamp};
+use common::msgpack;
 use common::sqlstate::SqlState;
 use rpc::beat::beat;
 use rpc::worker_api::ReadAt;
@@ -82,7 +83,7 @@ pub(crate) fn load(core: &Core) {
     let state = core.cache.current();
     for index in state.asynchronous_indexes() {
         let stored = core.engine.metadata(FEEDS_SHARD, &saved_key(index.storage));
-        if let Some(saved) = stored.and_then(|bytes| rmp_serde::from_slice::<Saved>(&bytes).ok()) {
+        if let Some(saved) = stored.and_then(|bytes| msgpack::decode::<Saved>(&bytes).ok()) {
             let saved =
                 if saved.position < core.engine.log_start() { Saved::idle(true) } else { saved };
             core.feeds.kept.lock().insert(index.storage, saved);

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::ids::ShardId;
+use common::msgpack;
 use parking_lot::Mutex;
 use storage::{Engine, Frame, Record};
 
@@ -36,7 +37,7 @@ impl AdvisoryClients {
     /// Those of the earlier keepers, which count as heard `now`.
     pub(crate) fn load(engine: &Engine, now: Duration) -> Result<Self> {
         let stored: BTreeMap<String, String> = match engine.metadata(ShardId(0), KEY) {
-            Some(stored) => rmp_serde::from_slice(&stored).map_err(|error| {
+            Some(stored) => msgpack::decode(&stored).map_err(|error| {
                 WorkerError::Background(format!(
                     "the clients of advisory locks cannot be read: {error}"
                 ))

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{RelationId, ShardId, TransactionId};
+use common::msgpack;
 use rpc::locks::LockMode;
 use serde::{Deserialize, Serialize};
 use storage::{Engine, Record};
@@ -124,7 +125,7 @@ impl ExplicitLocks {
         let Some(saved) = engine.metadata(LOCKS_SHARD, &saved_key(id)) else {
             return Ok(Self::default());
         };
-        let locks: Vec<Lock> = rmp_serde::from_slice(&saved).map_err(|error| {
+        let locks: Vec<Lock> = msgpack::decode(&saved).map_err(|error| {
             WorkerError::Background(format!(
                 "the locks of prepared transaction {id} cannot be read: {error}"
             ))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{GroupId, TransactionId, WorkerId};
+use common::msgpack;
 use prost::Message;
 use rpc::PROTOCOL;
 use rpc::calls::{WorkerCall, WorkerReply};
@@ -135,7 +136,7 @@ async fn callers_from_the_last_release_to_the_next_are_served() {
         let mut answer = socket.exchange(prepare_outcome_of()).await.unwrap();
         let Frame { id, kind, data } = answer.frames.remove(0);
         assert!(matches!(
-            (id, kind, rmp_serde::from_slice(&data).unwrap()),
+            (id, kind, msgpack::decode(&data).unwrap()),
             (7, 0, WorkerReply::PrepareOutcomeOf(PrepareOutcome::Decided(_)))
         ));
     }
@@ -152,7 +153,7 @@ async fn callers_of_other_versions_get_the_reason_for_the_refusal() {
             socket.exchange(Packet::greeting(stated)).await.unwrap(),
             greet_over_grpc(&node, "/partita.Node/Stream", stated).await.unwrap(),
         ] {
-            let error: Report = rmp_serde::from_slice(&answer.error).unwrap();
+            let error: Report = msgpack::decode(&answer.error).unwrap();
             assert_eq!(error.message, format!("{speaks}, not version {version}"));
             assert_eq!(answer.protocol, PROTOCOL);
         }

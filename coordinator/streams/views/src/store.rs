@@ -17,6 +17,7 @@ use changes::tables::row_of;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId, Timestamp};
+use common::msgpack;
 use common::types::{Scalar, SqlType};
 use executor::session::SessionState;
 use futures::future::try_join_all;
@@ -84,7 +85,7 @@ pub(crate) fn packed(value: &impl Serialize) -> Vec<u8> {
 }
 
 pub(crate) fn unpacked<T: DeserializeOwned>(value: &[u8]) -> Result<T, Report> {
-    rmp_serde::from_slice(value).map_err(|_| damaged())
+    msgpack::decode(value).map_err(|_| damaged())
 }
 
 /// Maintenance answers it by rebuilding the view.

@@ -62,13 +62,13 @@ impl PhysicalExtensionCodec for PlanCodec {
         _converter: &dyn PhysicalProtoConverterExtension,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         if let [EXCHANGE, sent @ ..] = buf {
-            let sent: Sent =
-                rmp_serde::from_slice(sent).map_err(|e| DataFusionError::External(Box::new(e)))?;
+            let sent: Sent = common::msgpack::decode(sent)
+                .map_err(|e| DataFusionError::External(Box::new(e)))?;
             let schema = decode(&sent.plan, context)?.schema();
             return Ok(Arc::new(ExchangeExec::received(sent, &schema)?));
         }
         let scan: EncodedScan =
-            rmp_serde::from_slice(buf).map_err(|e| DataFusionError::External(Box::new(e)))?;
+            common::msgpack::decode(buf).map_err(|e| DataFusionError::External(Box::new(e)))?;
         let schema = scan
             .spec
             .schema(&scan.names)

@@ -101,7 +101,7 @@ pub(super) fn encode(expr: &Expr) -> Result<Bytes> {
 /// Reads what follows the mark.
 pub(super) fn decode(code: &[u8]) -> Result<Expr> {
     let steps: Vec<(Step, usize)> =
-        rmp_serde::from_slice(code).map_err(|e| internal_datafusion_err!("{e}"))?;
+        common::msgpack::decode(code).map_err(|e| internal_datafusion_err!("{e}"))?;
     let mut stack = Vec::new();
     for (step, count) in steps {
         let operands = stack.split_off(stack.len().saturating_sub(count));

@@ -7,6 +7,7 @@ use common::datum::Datum;
 use common::definitions::StoredTree;
 use common::error::Report;
 use common::ids::{FIRST_USER_OID, Oid};
+use common::msgpack;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use common::user_types::UserTypes;
@@ -34,9 +35,8 @@ impl<T> Decoded<T> {
 
 /// Reads what [`super::encode`] wrote.
 pub fn decode(stored: &StoredTree, known: &UserTypes) -> Result<Decoded<Expr>, Report> {
-    let mut reader = rmp_serde::Deserializer::from_read_ref(&stored.body[..]);
     // The parser has limited the height.
-    reader.set_max_depth(u16::MAX.into());
+    let mut reader = msgpack::Reader::with_depth(&stored.body, u16::MAX.into());
     let Body { mut root, types, collations, fields } =
         Body::deserialize(&mut reader).map_err(|error| {
             Report::new(

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use common::datum::Datum;
 use common::ids::Oid;
+use common::msgpack;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use common::user_types::extensions::Extension;
@@ -141,14 +142,13 @@ pub(crate) fn add_definitions(
 /// What [`add_definitions`] has appended.
 pub(crate) fn user_defined(args: &Args<'_>) -> Result<Vec<SearchObject>, ValueError> {
     match args.call.arg_types.last() {
-        Some(ty) if ty.scalar == Scalar::Bytea => {
-            rmp_serde::from_slice(args.bytes(args.len() - 1)?).map_err(|_| {
+        Some(ty) if ty.scalar == Scalar::Bytea => msgpack::decode(args.bytes(args.len() - 1)?)
+            .map_err(|_| {
                 ValueError::new(
                     SqlState::DATA_CORRUPTED,
                     "a text search configuration is malformed",
                 )
-            })
-        }
+            }),
         _ => Ok(Vec::new()),
     }
 }
