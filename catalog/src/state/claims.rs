@@ -197,7 +197,7 @@ impl<'a> Step<'a> {
     }
 
     /// A transaction's own write counts even if it changes nothing: its commit repeats it.
-    fn changed<K: Key + 'a, T: Serialize + 'a>(
+    fn changed<K: Key + 'a, T: Serialize + 'static>(
         &self,
         of: fn(&Contents) -> &Collection<K, T>,
     ) -> Vec<Difference<'a, K, T>> {

@@ -45,7 +45,7 @@ impl CatalogState {
     /// Older releases need no gate, because their nodes cannot connect. A node that is still
     /// recorded with such a version is stopped.
     pub fn is_upgraded(&self) -> bool {
-        self.contents().is_upgraded()
+        !self.derived.has_old_nodes
     }
 
     /// Refuses a feature with 55000 until the cluster [is upgraded](Self::is_upgraded).

@@ -3,6 +3,8 @@
 //! A copy costs a pointer, a change costs a path through the tree, and copies share everything
 //! else. Two related collections are compared in time proportional to their difference.
 
+use std::any::Any;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -18,18 +20,30 @@ impl<K: Ord + Clone + Default> Key for K {}
 
 /// Objects by key, and by the terms that they give.
 pub(crate) struct Collection<K, T> {
-    slots: OrdMap<K, Slot<T>>,
+    slots: OrdMap<K, Slot>,
     by_term: OrdMap<(Term, K), ()>,
+    /// Each slot holds an `Arc<T>`.
+    kind: PhantomData<fn() -> T>,
 }
 
 /// An object as it was inserted. Equality is identity: comparing values would cost time, and miss a
 /// new version of a user-defined type.
-struct Slot<T>(Arc<Inserted<T>>);
+///
+/// The object's type is erased, so that the map is compiled once for each type of key, and not for
+/// each of the forty kinds of object.
+#[derive(Clone)]
+struct Slot(Arc<Inserted<dyn Any + Send + Sync>>);
 
-struct Inserted<T> {
-    object: Arc<T>,
+struct Inserted<O: ?Sized> {
     stamp: u64,
     terms: Box<[Term]>,
+    object: O,
+}
+
+impl Slot {
+    fn object<T: 'static>(&self) -> &Arc<T> {
+        self.0.object.downcast_ref().expect("a collection holds objects of one kind")
+    }
 }
 
 /// An object that differs between two collections.
@@ -52,9 +66,9 @@ pub(crate) fn new_stamp() -> u64 {
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
-impl<K: Key, T> Collection<K, T> {
+impl<K: Key, T: 'static> Collection<K, T> {
     pub(crate) fn get(&self, key: &K) -> Option<&Arc<T>> {
-        self.slots.get(key).map(|slot| &slot.0.object)
+        self.slots.get(key).map(Slot::object)
     }
 
     pub(crate) fn contains_key(&self, key: &K) -> bool {
@@ -72,11 +86,11 @@ impl<K: Key, T> Collection<K, T> {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &Arc<T>)> {
-        self.slots.iter().map(|(key, slot)| (key, &slot.0.object))
+        self.slots.iter().map(|(key, slot)| (key, slot.object()))
     }
 
     pub(crate) fn values(&self) -> impl Iterator<Item = &Arc<T>> {
-        self.slots.values().map(|slot| &slot.0.object)
+        self.slots.values().map(Slot::object)
     }
 
     /// The keys of the objects that give a term, in order.
@@ -102,11 +116,11 @@ impl<K: Key, T> Collection<K, T> {
         old: &'a Self,
     ) -> impl Iterator<Item = Difference<'a, K, T>> {
         old.slots.diff(&self.slots).map(|item| match item {
-            DiffItem::Add(key, new) => Difference { key, old: None, new: Some(&new.0.object) },
+            DiffItem::Add(key, new) => Difference { key, old: None, new: Some(new.object()) },
             DiffItem::Update { old: (_, old), new: (key, new) } => {
-                Difference { key, old: Some(&old.0.object), new: Some(&new.0.object) }
+                Difference { key, old: Some(old.object()), new: Some(new.object()) }
             }
-            DiffItem::Remove(key, old) => Difference { key, old: Some(&old.0.object), new: None },
+            DiffItem::Remove(key, old) => Difference { key, old: Some(old.object()), new: None },
         })
     }
 
@@ -141,12 +155,12 @@ impl<K: Key, T> Collection<K, T> {
         for key in keys {
             self.replace(
                 key,
-                source.slots.get(key).filter(|slot| is_kept(&slot.0.object)).cloned(),
+                source.slots.get(key).filter(|slot| is_kept(slot.object::<T>())).cloned(),
             );
         }
     }
 
-    fn replace(&mut self, key: &K, new: Option<Slot<T>>) -> Option<Arc<T>> {
+    fn replace(&mut self, key: &K, new: Option<Slot>) -> Option<Arc<T>> {
         let old = self.slots.get(key).cloned();
         if old != new {
             let old_terms = old.as_ref().map_or(&[][..], |slot| &slot.0.terms);
@@ -162,7 +176,7 @@ impl<K: Key, T> Collection<K, T> {
                 None => self.slots.remove(key),
             };
         }
-        old.map(|slot| Arc::clone(&slot.0.object))
+        old.map(|slot| Arc::clone(slot.object()))
     }
 }
 
@@ -196,29 +210,23 @@ impl<K: Key, T: Indexed> Collection<K, T> {
 
 impl<K, T> Default for Collection<K, T> {
     fn default() -> Self {
-        Self { slots: OrdMap::new(), by_term: OrdMap::new() }
+        Self { slots: OrdMap::new(), by_term: OrdMap::new(), kind: PhantomData }
     }
 }
 
 impl<K, T> Clone for Collection<K, T> {
     fn clone(&self) -> Self {
-        Self { slots: self.slots.clone(), by_term: self.by_term.clone() }
+        Self { slots: self.slots.clone(), by_term: self.by_term.clone(), kind: PhantomData }
     }
 }
 
-impl<K: Key + std::fmt::Debug, T: std::fmt::Debug> std::fmt::Debug for Collection<K, T> {
+impl<K: Key + std::fmt::Debug, T: std::fmt::Debug + 'static> std::fmt::Debug for Collection<K, T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }
 }
 
-impl<T> Clone for Slot<T> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
-}
-
-impl<T> PartialEq for Slot<T> {
+impl PartialEq for Slot {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }

@@ -24,6 +24,8 @@ use crate::state::terms::Term;
 pub(crate) struct Derived {
     pub(crate) routes: OrdMap<RelationId, Routes>,
     pub(crate) has_building_indexes: bool,
+    /// Whether a node still speaks the protocol of an earlier release.
+    pub(crate) has_old_nodes: bool,
     /// How many partitions each group has.
     pub(crate) loads: OrdMap<GroupId, usize>,
     /// The newest arrival of a partition.
@@ -79,6 +81,9 @@ impl Derived {
             };
         }
         next.has_building_indexes = new.indexes.has(Term::BUILDING);
+        if new.workers.differs_from(&old.workers) {
+            next.has_old_nodes = !new.is_upgraded();
+        }
         update_user_types(&mut next.user_types, old, new);
         if new.databases.changed_keys(&old.databases).any(|oid| *oid == database) {
             Arc::make_mut(&mut next.user_types).default_collation =
@@ -92,7 +97,7 @@ impl Derived {
 }
 
 /// The objects that differ, and those in one of `schemas`.
-pub(crate) fn changed_or_within<T>(
+pub(crate) fn changed_or_within<T: 'static>(
     old: &Collection<Oid, T>,
     new: &Collection<Oid, T>,
     schemas: &[Oid],

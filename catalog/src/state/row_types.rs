@@ -23,6 +23,7 @@ use crate::objects::{IndexScope, Table, View};
 use crate::state::changes::Change;
 use crate::state::collection::{Collection, Difference};
 use crate::state::contents::Contents;
+use crate::state::terms::Indexed;
 use crate::state::terms::Term;
 
 /// A row in a row takes four levels of MessagePack, of which 1,024 can be read.
@@ -129,7 +130,7 @@ impl Renewed {
     }
 
     /// The objects that may be of the type, or have a part of it.
-    fn candidates<T>(self, objects: &Collection<Oid, T>) -> Vec<(Oid, Arc<T>)> {
+    fn candidates<T: 'static>(self, objects: &Collection<Oid, T>) -> Vec<(Oid, Arc<T>)> {
         objects
             .keys_of(Term::mentions(self.oid()))
             .filter_map(|key| Some((*key, Arc::clone(objects.get(key)?))))
@@ -376,7 +377,7 @@ fn renew_routines(next: &mut Contents, new: Renewed) {
 }
 
 /// An object that is stored with types.
-trait Typed {
+trait Typed: Indexed {
     fn name(&self) -> &str;
 
     fn types(&self) -> impl Iterator<Item = SqlType>;

@@ -140,7 +140,7 @@ impl Term {
 }
 
 /// An object of a collection.
-pub(crate) trait Indexed {
+pub(crate) trait Indexed: Send + Sync + 'static {
     /// What it is found by.
     fn terms(&self) -> Vec<Term> {
         Vec::new()
