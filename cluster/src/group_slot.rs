@@ -120,7 +120,7 @@ impl Service for GroupSlot {
         let (group, Context { view, leaving, environment, .. }) = (self.key.group, &*self.context);
         let engine = replica.engine().ok_or_else(|| Report::internal("a leader without data"))?;
         let log = Arc::new(TermLog { group, leadership: Arc::clone(leadership) });
-        let worker = Box::pin(Worker::serve(group, engine, Some(log), environment.clone())).await?;
+        let worker = Worker::serve(group, engine, Some(log), environment.clone()).await?;
         let leader =
             self.leader_slot.open(Serving::new(Arc::clone(&worker)), Some(Arc::clone(leadership)));
         tracing::info!(%group, "this node leads the group");

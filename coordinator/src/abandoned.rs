@@ -78,7 +78,7 @@ async fn empty(dispatcher: &Arc<Dispatcher>, database: &str, schema: &str) -> Re
     let (own, mut session) = OwnSession::open(dispatcher, database, "partita cleanup").await?;
     session.temporary_schema = Some(schema.into());
     let work = async {
-        let dropping = Box::pin(ddl::drop_abandoned_schema(&mut session));
+        let dropping = ddl::drop_abandoned_schema(&mut session);
         tokio::time::timeout(ATTEMPT_LIMIT, dropping).await.unwrap_or_else(|_| {
             Err(Report::new(SqlState::QUERY_CANCELED, "the attempt has taken too long"))
         })

@@ -126,7 +126,7 @@ impl StatementRunner for Dispatcher {
     }
 
     fn after_commit<'a>(&self, session: &'a mut SessionState) -> Running<'a, ()> {
-        Box::pin(ddl::run_on_commit_actions(session))
+        ddl::run_on_commit_actions(session)
     }
 }
 
@@ -146,7 +146,7 @@ pub(crate) async fn execute(
     let mut current = refreshed(session, prepared)?;
     let kind = transaction_control::StatementKind::of(&current.bound.statement);
     let may_be_stale = kind.queries() && session.settings.read_staleness().is_some();
-    let is_stale_alone = may_be_stale && Box::pin(session.begin_stale_read(&current)).await;
+    let is_stale_alone = may_be_stale && session.begin_stale_read(&current).await;
     if lacks_lease && needs_schema_lease(session, &current, kind) {
         Box::pin(session.coordinator.renew_schema_lease()).await?;
         session.renew_roles();
@@ -174,14 +174,14 @@ pub(crate) async fn execute(
     };
     match result {
         Ok(result) if is_alone && !result.goes_on() => {
-            Box::pin(transaction_control::end_implicit(session, true)).await?;
+            transaction_control::end_implicit(session, true).await?;
             Ok(result)
         }
         Ok(result) => {
             if session.temporary_work && !session.transaction.is_open() {
                 // The statement has committed, whatever becomes of these.
                 session.connected.effects.note();
-                Box::pin(ddl::run_on_commit_actions(session)).await?;
+                ddl::run_on_commit_actions(session).await?;
             }
             Ok(result)
         }
@@ -263,7 +263,7 @@ async fn run_bound(
     origin: Origin,
 ) -> Result<StatementResult, Report> {
     if session.settings.auto_explain().min_duration.is_some() {
-        return Box::pin(auto_explain::execute(session, prepared, parameters, origin)).await;
+        return auto_explain::execute(session, prepared, parameters, origin).await;
     }
     executor::execute::execute(session, prepared, parameters, origin).await
 }

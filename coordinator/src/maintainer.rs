@@ -105,8 +105,8 @@ async fn step(
     }
     let (own, mut session) = OwnSession::open(dispatcher, &database, APPLICATION).await?;
     let work = async {
-        ddl::provide_view_state(&mut session, view).boxed().await?;
-        maintainer.step(views, &mut session).boxed().await
+        ddl::provide_view_state(&mut session, view).await?;
+        maintainer.step(views, &mut session).await
     };
     own.run(work).await.map(|()| true)
 }

@@ -115,10 +115,10 @@ async fn change(
     let (own, mut session) = OwnSession::open(dispatcher, &database.name, name).await?;
     match &step.action {
         Action::Hash { relation, partitions, .. } if *relation == table.storage => {
-            own.run(Box::pin(ddl::hash_table(&mut session, &table, *partitions))).await
+            own.run(ddl::hash_table(&mut session, &table, *partitions)).await
         }
         Action::Rearrange(change) => {
-            own.run(Box::pin(ddl::rearrange(&mut session, table.oid, &change.to))).await
+            own.run(ddl::rearrange(&mut session, table.oid, &change.to)).await
         }
         _ => Ok(()),
     }

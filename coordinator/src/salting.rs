@@ -38,7 +38,7 @@ const COLD_FACTOR: u32 = 20;
 pub(crate) async fn change(dispatcher: Arc<Dispatcher>, change: SaltChange) -> Result<(), Report> {
     let (own, mut session) =
         OwnSession::open(&dispatcher, &change.database, "partita salting").await?;
-    own.run(Box::pin(ddl::change_salt(&mut session, &change))).await
+    own.run(ddl::change_salt(&mut session, &change)).await
 }
 
 /// What `auto_salt` remembers between looks.

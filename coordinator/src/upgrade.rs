@@ -93,5 +93,5 @@ async fn fill_one(
     index: &Index,
 ) -> Result<(), Report> {
     let (own, mut session) = OwnSession::open(dispatcher, database, "partita index build").await?;
-    own.run(Box::pin(ddl::fill_index(&mut session, index))).await
+    own.run(ddl::fill_index(&mut session, index)).await
 }

@@ -99,7 +99,7 @@ pub(crate) async fn execute(
             Box::pin(routines::inline::execute(session, prepared, language, body)).await
         }
         Statement::Unsupported(words) => Err(Report::unsupported(words)),
-        _ => Box::pin(ddl::execute(session, prepared, tree, parameters)).await,
+        _ => ddl::execute(session, prepared, tree, parameters).await,
     }
 }
 

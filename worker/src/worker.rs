@@ -17,6 +17,7 @@ use common::error::{Report, SqlError};
 use common::ids::{
     CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId,
 };
+use futures::future::BoxFuture;
 use rpc::advisory_api::{AdvisoryReply, AdvisoryRequest};
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::WorkerDirectory;
@@ -91,44 +92,50 @@ impl Worker {
     /// A worker with one group that is never replicated: opens the storage, registers at the
     /// catalog, and [serves](Self::serve). `address` is empty for a worker inside the catalog's
     /// process.
-    pub async fn open(
+    pub fn open(
         options: EngineOptions,
         address: String,
         environment: Environment,
-    ) -> Result<Arc<Self>, Report> {
-        let description = Description { address, shards: options.shards, ..Description::default() };
-        let engine = common::tasks::blocking(move || Engine::open(options))
-            .await
-            .map_err(|error| WorkerError::Background(error.to_string()))?
-            .map_err(|error| error.report())?;
-        let keepers = Keepers { keeper: Arc::clone(&engine), journal: None };
-        let registered =
-            Registered::register(keepers, environment.catalog.as_ref(), description).await?;
-        let worker =
-            Self::serve(GroupId::founded_by(registered.id()), engine, None, environment).await?;
-        worker.tasks.lock().extend(registered.start(
-            &worker.core.catalog,
-            &worker.core.cache,
-            &worker.stop,
-        ));
-        Ok(worker)
+    ) -> BoxFuture<'static, Result<Arc<Self>, Report>> {
+        Box::pin(async move {
+            let description =
+                Description { address, shards: options.shards, ..Description::default() };
+            let engine = common::tasks::blocking(move || Engine::open(options))
+                .await
+                .map_err(|error| WorkerError::Background(error.to_string()))?
+                .map_err(|error| error.report())?;
+            let keepers = Keepers { keeper: Arc::clone(&engine), journal: None };
+            let registered =
+                Registered::register(keepers, environment.catalog.as_ref(), description).await?;
+            let worker =
+                Self::serve(GroupId::founded_by(registered.id()), engine, None, environment)
+                    .await?;
+            worker.tasks.lock().extend(registered.start(
+                &worker.core.catalog,
+                &worker.core.cache,
+                &worker.stop,
+            ));
+            Ok(worker)
+        })
     }
 
     /// Takes up the transactions that a group's engine has as undecided, and starts the tasks. With
     /// a `log`, nothing is written but through that.
-    pub async fn serve(
+    pub fn serve(
         id: GroupId,
         engine: Arc<Engine>,
         log: Option<Arc<dyn ReplicatedLog>>,
         environment: Environment,
-    ) -> Result<Arc<Self>, Report> {
-        if log.is_some() {
-            environment.oracle.start().await;
-        }
-        let worker = Self::new(id, engine, log, environment)?;
-        worker.core.recover_transactions().await?;
-        *worker.tasks.lock() = crate::background::start(&worker.core, &worker.stop);
-        Ok(Arc::new(worker))
+    ) -> BoxFuture<'static, Result<Arc<Self>, Report>> {
+        Box::pin(async move {
+            if log.is_some() {
+                environment.oracle.start().await;
+            }
+            let worker = Self::new(id, engine, log, environment)?;
+            worker.core.recover_transactions().await?;
+            *worker.tasks.lock() = crate::background::start(&worker.core, &worker.stop);
+            Ok(Arc::new(worker))
+        })
     }
 
     /// A worker without tasks, for reads at or below a replica's closed timestamp. Its `log` takes

@@ -8,6 +8,7 @@ pub mod interrupt;
 mod lanes;
 pub mod stack;
 
+use std::any::Any;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::OnceLock;
@@ -121,7 +122,16 @@ pub fn block_here<T>(work: impl FnOnce() -> T) -> T {
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
-    spawn_blocking(work).await
+    let result = spawn_blocking_erased(Box::new(|| Box::new(work()))).await?;
+    Ok(*result.downcast().expect("the work returns a value of this type"))
+}
+
+/// With the type of the result erased, one kind of task serves all callers of [`blocking`].
+type Erased = Box<dyn Any + Send>;
+
+#[inline(never)]
+fn spawn_blocking_erased(work: Box<dyn FnOnce() -> Erased + Send>) -> JoinHandle<Erased> {
+    spawn_blocking_boxed(work)
 }
 
 /// Moves the runtime's other tasks to another thread for the rest of the current poll.

@@ -310,40 +310,44 @@ impl Replica {
     }
 
     /// Answers a message of another replica.
-    pub async fn handle(self: &Arc<Self>, body: &[u8]) -> Result<Bytes, Report> {
-        if self.metrics(|now| now.running_state.is_err()) {
-            return Err(RpcError::Stopping.into());
-        }
-        Ok(match unpack(body)? {
-            Message::Append(request) => {
-                self.follow(request.vote.leader_id)?;
-                self.machine.hold_new_log();
-                pack(&self.raft.append_entries(request).await.map_err(stopped)?)
+    pub fn handle<'a>(self: &'a Arc<Self>, body: &'a [u8]) -> BoxFuture<'a, Result<Bytes, Report>> {
+        Box::pin(async move {
+            if self.metrics(|now| now.running_state.is_err()) {
+                return Err(RpcError::Stopping.into());
             }
-            Message::Heartbeat { leader, promise } => pack(&self.answer_heartbeat(leader, promise)),
-            Message::Vote(request) => pack(&self.answer_vote(request).await?),
-            Message::PreVote(request) => pack(&self.answer_poll(&request)),
-            Message::Transfer(request) => pack(&self.answer_transfer(request).await?),
-            Message::Fetch { transfer, number, needed } => {
-                pack(&self.answer_fetch(transfer, number, needed).await?)
-            }
-            Message::Progress(progress) => {
-                if let Some((engine, applied)) =
-                    self.engine().zip(self.machine.applied()).filter(|_| !self.raft.is_leader())
-                {
-                    self.announced.lock().add(progress, applied.index, Some(&engine));
+            Ok(match unpack(body)? {
+                Message::Append(request) => {
+                    self.follow(request.vote.leader_id)?;
+                    self.machine.hold_new_log();
+                    pack(&self.raft.append_entries(request).await.map_err(stopped)?)
                 }
-                pack(&())
-            }
-            Message::MayLead => pack(&self.may_lead()),
-            Message::Moved(id, peer) => pack(&self.note_moved(id, peer).await),
-            // In a task: the files must not change hands while work on them goes on for a caller
-            // that has gone.
-            message @ (Message::Chunk { .. } | Message::Install { .. }) => {
-                common::tasks::spawn("snapshot", Arc::clone(self).receive(message))
-                    .await
-                    .map_err(failure)??
-            }
+                Message::Heartbeat { leader, promise } => {
+                    pack(&self.answer_heartbeat(leader, promise))
+                }
+                Message::Vote(request) => pack(&self.answer_vote(request).await?),
+                Message::PreVote(request) => pack(&self.answer_poll(&request)),
+                Message::Transfer(request) => pack(&self.answer_transfer(request).await?),
+                Message::Fetch { transfer, number, needed } => {
+                    pack(&self.answer_fetch(transfer, number, needed).await?)
+                }
+                Message::Progress(progress) => {
+                    if let Some((engine, applied)) =
+                        self.engine().zip(self.machine.applied()).filter(|_| !self.raft.is_leader())
+                    {
+                        self.announced.lock().add(progress, applied.index, Some(&engine));
+                    }
+                    pack(&())
+                }
+                Message::MayLead => pack(&self.may_lead()),
+                Message::Moved(id, peer) => pack(&self.note_moved(id, peer).await),
+                // In a task: the files must not change hands while work on them goes on for a
+                // caller that has gone.
+                message @ (Message::Chunk { .. } | Message::Install { .. }) => {
+                    common::tasks::spawn("snapshot", Arc::clone(self).receive(message))
+                        .await
+                        .map_err(failure)??
+                }
+            })
         })
     }
 

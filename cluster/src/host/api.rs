@@ -188,12 +188,7 @@ impl HostApi for Host {
             GroupId::CATALOG => self.catalog.load().as_ref().and_then(|slot| slot.replica.get()),
             _ => self.groups.load().get(&group).and_then(|slot| slot.replica.get()),
         };
-        Box::pin(
-            replica
-                .filter(|replica| replica.key().id == to || to == ANY_REPLICA)
-                .ok_or(RpcError::NotLeader(group))?
-                .handle(&body),
-        )
-        .await
+        let replica = replica.filter(|replica| replica.key().id == to || to == ANY_REPLICA);
+        replica.ok_or(RpcError::NotLeader(group))?.handle(&body).await
     }
 }

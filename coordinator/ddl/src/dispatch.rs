@@ -13,6 +13,7 @@ use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::newest_rows::NewestRows;
 use executor::transaction_control::end_implicit;
+use futures::future::BoxFuture;
 use syntax::statement::Statement;
 use syntax::statement::role::RoleStatement;
 use syntax::table::action::TableAction;
@@ -45,25 +46,27 @@ mod drop_owned;
 mod rename;
 
 /// Runs a statement that changes the catalog, or a maintenance command.
-pub async fn execute(
-    session: &mut SessionState,
-    prepared: &Arc<Prepared>,
-    tree: &Statement,
-    parameters: &[Datum],
-) -> Result<StatementResult, Report> {
-    let Some(tag) = Command::tag(session, prepared, tree) else {
-        return execute_plain(session, prepared, tree, parameters).await;
-    };
-    // An error in an event trigger undoes the statement, unless that commits step by step.
-    let is_alone = !commits_in_steps(session, tree) && session.open_block(true);
-    let work = async {
-        let command = Command::start(session, tag).await?;
-        let done = execute_plain(session, prepared, tree, parameters).await?;
-        command.end(session).await.map(|()| done)
-    };
-    let done = Box::pin(work).await;
-    let ended = if is_alone { end_implicit(session, done.is_ok()).await } else { Ok(()) };
-    done.and_then(|done| ended.map(|()| done))
+pub fn execute<'a>(
+    session: &'a mut SessionState,
+    prepared: &'a Arc<Prepared>,
+    tree: &'a Statement,
+    parameters: &'a [Datum],
+) -> BoxFuture<'a, Result<StatementResult, Report>> {
+    Box::pin(async move {
+        let Some(tag) = Command::tag(session, prepared, tree) else {
+            return execute_plain(session, prepared, tree, parameters).await;
+        };
+        // An error in an event trigger undoes the statement, unless that commits step by step.
+        let is_alone = !commits_in_steps(session, tree) && session.open_block(true);
+        let work = async {
+            let command = Command::start(session, tag).await?;
+            let done = execute_plain(session, prepared, tree, parameters).await?;
+            command.end(session).await.map(|()| done)
+        };
+        let done = Box::pin(work).await;
+        let ended = if is_alone { end_implicit(session, done.is_ok()).await } else { Ok(()) };
+        done.and_then(|done| ended.map(|()| done))
+    })
 }
 
 fn commits_in_steps(session: &SessionState, tree: &Statement) -> bool {

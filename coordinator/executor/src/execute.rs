@@ -60,36 +60,38 @@ pub enum Origin {
 }
 
 /// Runs a statement with its triggers and constraints.
-pub async fn execute(
-    session: &mut SessionState,
-    prepared: &Arc<Prepared>,
+pub fn execute<'a>(
+    session: &'a mut SessionState,
+    prepared: &'a Arc<Prepared>,
     parameters: Vec<Datum>,
     origin: Origin,
-) -> Result<StatementResult, Report> {
-    if let Some(denied) = &prepared.denied {
-        return Err(Report::clone(denied));
-    }
-    check_job(session, &prepared.bound.accesses)?;
-    require_own_writes(session, prepared, origin)?;
-    cursors::statements::check(session, prepared)?;
-    let call = crate::usage::ShapeCall::begin(session, prepared);
-    let sampled = session.is_sampled.then(SampledCall::begin);
-    let mut statement = Running::new(session, Arc::clone(prepared), parameters, origin);
-    let mut result = stale_map::retrying(session, &mut statement).await;
-    if let Some(sampled) = sampled {
-        sampled.end(&statement.prepared, &statement.parameters);
-    }
-    if result.is_err() && statement.prepared.has_consequences {
-        session.statement.row_events.clear();
-    }
-    if statement.owns_block {
-        let ended = Box::pin(transaction_control::end_implicit(session, result.is_ok())).await;
-        result = result.and_then(|result| ended.map(|()| result));
-    }
-    if let Some(call) = call {
-        result = result.map(|result| call.end(result));
-    }
-    result.map_err(|error| redact(session, error, &assigned_by(&statement.prepared)))
+) -> BoxFuture<'a, Result<StatementResult, Report>> {
+    Box::pin(async move {
+        if let Some(denied) = &prepared.denied {
+            return Err(Report::clone(denied));
+        }
+        check_job(session, &prepared.bound.accesses)?;
+        require_own_writes(session, prepared, origin)?;
+        cursors::statements::check(session, prepared)?;
+        let call = crate::usage::ShapeCall::begin(session, prepared);
+        let sampled = session.is_sampled.then(SampledCall::begin);
+        let mut statement = Running::new(session, Arc::clone(prepared), parameters, origin);
+        let mut result = stale_map::retrying(session, &mut statement).await;
+        if let Some(sampled) = sampled {
+            sampled.end(&statement.prepared, &statement.parameters);
+        }
+        if result.is_err() && statement.prepared.has_consequences {
+            session.statement.row_events.clear();
+        }
+        if statement.owns_block {
+            let ended = transaction_control::end_implicit(session, result.is_ok()).await;
+            result = result.and_then(|result| ended.map(|()| result));
+        }
+        if let Some(call) = call {
+            result = result.map(|result| call.end(result));
+        }
+        result.map_err(|error| redact(session, error, &assigned_by(&statement.prepared)))
+    })
 }
 
 /// A statement in its attempts.
@@ -269,7 +271,7 @@ pub(crate) fn execute_inside_with<'a>(
     prepared: &'a Arc<Prepared>,
     parameters: Vec<Datum>,
 ) -> BoxFuture<'a, Result<StatementResult, Report>> {
-    Box::pin(execute(session, prepared, parameters, Origin::Nested))
+    execute(session, prepared, parameters, Origin::Nested)
 }
 
 /// One attempt at a step of a statement, with its triggers and constraints. It is the whole
@@ -421,7 +423,7 @@ pub(crate) async fn execute_by_plan(
             .await
         }
         BoundStatement::Cursor(bound) => {
-            Box::pin(cursors::statements::execute(session, prepared, bound, parameters)).await
+            cursors::statements::execute(session, prepared, bound, parameters).await
         }
         BoundStatement::Call(_) | BoundStatement::Utility(_) => {
             Arc::clone(&session.hosts.statements)

@@ -5,6 +5,7 @@ pub(crate) mod import_snapshot;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use compiler::bound::{BoundCursor, BoundStatement};
+use futures::future::BoxFuture;
 use schema::isolation::{Isolation, Modes, NewModes};
 use syntax::parse::ParsedStatement;
 use syntax::statement::Statement;
@@ -266,39 +267,41 @@ fn chain_block(session: &mut SessionState, modes: Modes) -> Result<(), Report> {
 }
 
 /// Ends the block; answers whether its work is committed.
-async fn end_block(session: &mut SessionState, commit: bool) -> Result<bool, Report> {
-    let commit = commit && !session.transaction.is_failed();
-    let began = session.transaction.began_micros();
-    let result = if commit {
-        match crate::cursors::statements::hold(session).await {
-            Ok(()) => session.commit().await,
-            Err(error) => {
-                session.rollback().await;
-                Err(error)
+fn end_block(session: &mut SessionState, commit: bool) -> BoxFuture<'_, Result<bool, Report>> {
+    Box::pin(async move {
+        let commit = commit && !session.transaction.is_failed();
+        let began = session.transaction.began_micros();
+        let result = if commit {
+            match crate::cursors::statements::hold(session).await {
+                Ok(()) => session.commit().await,
+                Err(error) => {
+                    session.rollback().await;
+                    Err(error)
+                }
+            }
+        } else {
+            session.rollback().await;
+            Ok(None)
+        };
+        session.connected.exported_snapshots.lock().clear();
+        session.take_over_settings();
+        session.settings_scope.end(commit && result.is_ok(), &mut session.settings);
+        session.calls.window_states = Default::default();
+        session.cursors.end_block(commit && result.is_ok());
+        session.end_transaction_locks().await;
+        if let Some(began) = began.filter(|_| !commit || result.is_err()) {
+            match &result {
+                Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
+                    session.numbers.forget(began)
+                }
+                _ => session.numbers.roll_back(began),
             }
         }
-    } else {
-        session.rollback().await;
-        Ok(None)
-    };
-    session.connected.exported_snapshots.lock().clear();
-    session.take_over_settings();
-    session.settings_scope.end(commit && result.is_ok(), &mut session.settings);
-    session.calls.window_states = Default::default();
-    session.cursors.end_block(commit && result.is_ok());
-    session.end_transaction_locks().await;
-    if let Some(began) = began.filter(|_| !commit || result.is_err()) {
-        match &result {
-            Err(error) if error.sqlstate == SqlState::STATEMENT_COMPLETION_UNKNOWN => {
-                session.numbers.forget(began)
-            }
-            _ => session.numbers.roll_back(began),
+        if let Some(at) = result? {
+            session.last_commit = session.last_commit.max(at);
         }
-    }
-    if let Some(at) = result? {
-        session.last_commit = session.last_commit.max(at);
-    }
-    Ok(commit)
+        Ok(commit)
+    })
 }
 
 /// COMMIT and ROLLBACK inside of a statement that is a block by itself: the next block follows at

@@ -31,6 +31,7 @@ use common::error::Report;
 use common::ids::{IdMap, Oid};
 use compiler::bound::{BoundStatement, ConflictAction, MergeAction};
 use functions::context::SessionSettings;
+use futures::future::BoxFuture;
 use schema::schema_view::SchemaView;
 use schema::target_table::{self, TargetTable, watchers};
 use schema::write_set::RowEvent;
@@ -360,40 +361,44 @@ pub fn of_view(session: &SessionState, view: &Arc<View>, event: Event) -> Vec<Wr
 }
 
 /// Runs the triggers FOR EACH STATEMENT.
-pub async fn fire_for_statement(
-    session: &mut SessionState,
-    written: &[Written],
+pub fn fire_for_statement<'a>(
+    session: &'a mut SessionState,
+    written: &'a [Written],
     is_before: bool,
-) -> Result<(), Report> {
-    if is_before {
-        session.statement.changed_rows.clear();
-    }
-    // The AFTER triggers finish what the BEFORE triggers began.
-    let in_order: Vec<&Written> =
-        if is_before { written.iter().collect() } else { written.iter().rev().collect() };
-    for Written { owner, event, .. } in in_order.into_iter().filter(|written| written.is_named) {
-        let relation = owner.relation();
-        for trigger in owner
-            .triggers()
-            .iter()
-            .filter(|trigger| !trigger.is_row && trigger.is_before == is_before)
+) -> BoxFuture<'a, Result<(), Report>> {
+    Box::pin(async move {
+        if is_before {
+            session.statement.changed_rows.clear();
+        }
+        // The AFTER triggers finish what the BEFORE triggers began.
+        let in_order: Vec<&Written> =
+            if is_before { written.iter().collect() } else { written.iter().rev().collect() };
+        for Written { owner, event, .. } in in_order.into_iter().filter(|written| written.is_named)
         {
-            if event.fires(trigger, session)
-                && (*event != Event::Update || is_assigned(session, trigger, relation.oid, None))
+            let relation = owner.relation();
+            for trigger in owner
+                .triggers()
+                .iter()
+                .filter(|trigger| !trigger.is_row && trigger.is_before == is_before)
             {
-                let firing = Firing {
-                    trigger,
-                    relation,
-                    operation: event.operation(),
-                    old: None,
-                    new: None,
-                    stage: FiringStage::Whole,
-                };
-                fire(session, &firing).await?;
+                if event.fires(trigger, session)
+                    && (*event != Event::Update
+                        || is_assigned(session, trigger, relation.oid, None))
+                {
+                    let firing = Firing {
+                        trigger,
+                        relation,
+                        operation: event.operation(),
+                        old: None,
+                        new: None,
+                        stage: FiringStage::Whole,
+                    };
+                    fire(session, &firing).await?;
+                }
             }
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// UPDATE OF: whether the statement assigns one of the columns. Of a change that no statement made,

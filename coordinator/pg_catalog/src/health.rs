@@ -9,6 +9,7 @@ use catalog::objects::{Damage, Group, Worker, WorkerState};
 use catalog::state::CatalogState;
 use changes::slots::lag_of_slots;
 use common::ids::{GroupId, WorkerId};
+use futures::future::BoxFuture;
 use partition::replicas::copies;
 use rpc::error::Named;
 use rpc::host_api::{MemberStatus, Obstacle, Replica, ReplicaStatus, Rumour};
@@ -377,8 +378,10 @@ async fn failing_expiry(coordinator: &Coordinator, state: &CatalogState) -> Vec<
 }
 
 /// The kind of each row of `partita.health`.
-pub async fn problem_kinds(coordinator: &Coordinator) -> Vec<&'static str> {
-    all_problems(coordinator).await.iter().map(|problem| problem.kind.described().0).collect()
+pub fn problem_kinds(coordinator: &Coordinator) -> BoxFuture<'_, Vec<&'static str>> {
+    Box::pin(async move {
+        all_problems(coordinator).await.iter().map(|problem| problem.kind.described().0).collect()
+    })
 }
 
 /// The workers that gossip finds slow.

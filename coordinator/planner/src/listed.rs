@@ -33,7 +33,8 @@ impl ListedColumn {
             cell.as_constant().is_some_and(|value| !value.data_type().is_nested())
         };
         if cells.clone().all(is_plain) {
-            let constants = cells.filter_map(Expression::as_constant).cloned();
+            // Each type of iterator would compile this large function once more.
+            let constants: Vec<_> = cells.filter_map(Expression::as_constant).cloned().collect();
             return ScalarValue::iter_to_array(constants).ok().map(Self::Constants);
         }
         let parameter =

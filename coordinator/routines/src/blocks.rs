@@ -80,7 +80,7 @@ impl Interpreter<'_> {
             return Err(error);
         };
         self.expressions.outdate();
-        Box::pin(self.session.roll_back_to_savepoint(savepoint)).await?;
+        self.session.roll_back_to_savepoint(savepoint).await?;
         self.session.release_savepoint(savepoint);
         self.is_located = false;
         if let Some((state, message)) = block.error {

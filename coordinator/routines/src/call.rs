@@ -577,8 +577,7 @@ pub(crate) async fn procedure(
         }
         _ => Ok(row),
     });
-    let ended =
-        if is_alone { Box::pin(end_implicit(session, result.is_ok())).await } else { Ok(()) };
+    let ended = if is_alone { end_implicit(session, result.is_ok()).await } else { Ok(()) };
     let row = result?;
     ended?;
     if call.columns.is_empty() {

@@ -15,7 +15,6 @@ use executor::prepared::Prepared;
 use executor::result::{RowReader, StatementResult};
 use executor::session::SessionState;
 use executor::transaction_control::end_implicit;
-use futures::FutureExt;
 use schema::target_table::compile_over;
 use syntax::ast::{
     Expr, Kind, LockClause, LockPolicy, ObjectName, Query, RelationName, RowLockStrength, Select,
@@ -171,7 +170,7 @@ impl Statements {
         let column = |at: usize| Datum::Array(keys.iter().map(|key| key[at].clone()).collect());
         let arrays = (0..self.find.columns().len()).map(column).collect();
         session.open_block(true);
-        let done = execute(session, &self.delete, arrays, Origin::Nested).boxed().await;
+        let done = execute(session, &self.delete, arrays, Origin::Nested).await;
         let ended = end_implicit(session, done.is_ok()).await;
         session.end_transaction_locks().await;
         session.notices.clear();

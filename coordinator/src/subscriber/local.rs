@@ -146,11 +146,11 @@ impl Local {
     }
 
     pub(super) async fn push(&mut self, copy: &mut CopyIn, data: &[u8]) -> Result<(), Report> {
-        copy.push(&mut self.session, data).boxed().await
+        copy.push(&mut self.session, data).await
     }
 
     pub(super) async fn end_copy(&mut self, copy: Box<CopyIn>) -> Result<u64, Report> {
-        copy.finish(&mut self.session).boxed().await
+        copy.finish(&mut self.session).await
     }
 
     /// The stored position of each entry, and whether an error is stored.

@@ -348,7 +348,7 @@ impl Client {
         let report = match self
             .guard()
             .writing(true)
-            .run(&mut self.connection, Box::pin(end_implicit(&mut self.session, true)))
+            .run(&mut self.connection, end_implicit(&mut self.session, true))
             .await
         {
             Ok(()) => return Ok(()),

@@ -140,8 +140,7 @@ impl Client {
                 }
             }
         }
-        let count =
-            guard.run(&mut self.connection, Box::pin(copy.finish(&mut self.session))).await?;
+        let count = guard.run(&mut self.connection, copy.finish(&mut self.session)).await?;
         // Some drivers take the tag for success, and never read an error that follows it.
         if is_extended && self.connection.next_is(SYNC) {
             self.commit_implicit_block().await?;
@@ -167,8 +166,7 @@ impl Client {
                 }
             }
         }
-        let count =
-            guard.run(&mut self.connection, Box::pin(copy.finish(&mut self.session))).await?;
+        let count = guard.run(&mut self.connection, copy.finish(&mut self.session)).await?;
         self.complete(Some(format!("COPY {count}")));
         Ok(())
     }

@@ -394,7 +394,7 @@ impl Client {
         let limit = if max_rows == 0 { u64::MAX } else { max_rows };
         let guard = Guard::new(&self.session, false);
         let movement = Movement::Forward(i64::try_from(limit).unwrap_or(i64::MAX));
-        let computing = Box::pin(statements::compute(&mut self.session, cursor, movement));
+        let computing = statements::compute(&mut self.session, cursor, movement);
         guard.run(&mut self.connection, computing).await?;
         let rows = Rows::Batches(statements::rows_on(
             Arc::clone(cursor),
@@ -463,7 +463,7 @@ impl Client {
         let limit = if max_rows == 0 { u64::MAX } else { max_rows };
         if let Some(rest) = &mut portal.rest {
             let total = cursor.sent().saturating_add(limit);
-            let computing = Box::pin(rest.up_to(&mut self.session, total));
+            let computing = rest.up_to(&mut self.session, total);
             cursor.append(guard.run(&mut self.connection, computing).await?);
         }
         let (sent, more) = cursor.send(&mut self.connection, &guard, limit).await?;

@@ -24,6 +24,7 @@ use common::error::Report;
 use common::ids::GroupId;
 use common::simulation::{self, InjectedBug};
 use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rpc::advisory_api::{AdvisoryCall, AdvisoryReply, AdvisoryRequest};
 use rpc::beat::beat;
@@ -484,22 +485,27 @@ impl Drop for SessionLocks {
 }
 
 /// Reports the locks to their keeper until `stop`, and ends the holders that have lost one.
-pub async fn keep_sessions(coordinator: Arc<Coordinator>, stop: CancellationToken) {
-    let renew = async {
-        loop {
-            beat(REPORT_PAUSE).await;
-            // An answer that comes after the lease would confirm nothing.
-            let answer = tokio::time::timeout(LEASE, report(&coordinator)).await;
-            if !matches!(answer, Ok(Ok(()))) {
-                tracing::debug!(?answer, "the keeper of advisory locks does not answer");
+pub fn keep_sessions(
+    coordinator: Arc<Coordinator>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let renew = async {
+            loop {
+                beat(REPORT_PAUSE).await;
+                // An answer that comes after the lease would confirm nothing.
+                let answer = tokio::time::timeout(LEASE, report(&coordinator)).await;
+                if !matches!(answer, Ok(Ok(()))) {
+                    tracing::debug!(?answer, "the keeper of advisory locks does not answer");
+                }
             }
-        }
-    };
-    // A task of its own, so that a long report does not delay the end of a lease.
-    let expiry =
-        common::tasks::spawn("advisory_leases", expire(Arc::clone(&coordinator), stop.clone()));
-    stop.run_until_cancelled(renew).await;
-    _ = expiry.await;
+        };
+        // A task of its own, so that a long report does not delay the end of a lease.
+        let expiry =
+            common::tasks::spawn("advisory_leases", expire(Arc::clone(&coordinator), stop.clone()));
+        stop.run_until_cancelled(renew).await;
+        _ = expiry.await;
+    })
 }
 
 /// Ends the holders whose lease has run out, until `stop`.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::{GroupId, IdMap, TransactionId};
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use rpc::beat::beat;
@@ -40,27 +41,32 @@ impl LiveTransactions {
 }
 
 /// Notifies participants, until `stop`, that their transactions live.
-pub async fn keep_transactions_alive(
+pub fn keep_transactions_alive(
     coordinator: Arc<Coordinator>,
     stop: tokio_util::sync::CancellationToken,
-) {
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = beat(KEEP_ALIVE) => {}
-        }
-        let calls = coordinator.transactions.by_group().into_iter().map(|(group, transactions)| {
-            let leader = coordinator.leader(group);
-            // One that does not answer keeps no other from hearing.
-            async move {
-                tokio::time::timeout(KEEP_ALIVE, async { leader?.keep_alive(transactions).await })
-                    .await
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = beat(KEEP_ALIVE) => {}
             }
-        });
-        for answer in join_all(calls).await {
-            if !matches!(answer, Ok(Ok(()))) {
-                tracing::debug!(?answer, "a participant could not be kept alive");
+            let calls =
+                coordinator.transactions.by_group().into_iter().map(|(group, transactions)| {
+                    let leader = coordinator.leader(group);
+                    // One that does not answer keeps no other from hearing.
+                    async move {
+                        tokio::time::timeout(KEEP_ALIVE, async {
+                            leader?.keep_alive(transactions).await
+                        })
+                        .await
+                    }
+                });
+            for answer in join_all(calls).await {
+                if !matches!(answer, Ok(Ok(()))) {
+                    tracing::debug!(?answer, "a participant could not be kept alive");
+                }
             }
         }
-    }
+    })
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::ids::Oid;
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use rpc::beat::{REPORT, before_beat};
 use rpc::coordinator_api::RemoteCoordinator;
@@ -45,17 +46,19 @@ pub async fn send_heartbeats(coordinator: Arc<Coordinator>, stop: CancellationTo
 
 impl Coordinator {
     /// The sessions of all coordinators that answer, by number.
-    pub async fn all_sessions(&self) -> Vec<SessionInfo> {
-        let others = self.ask_others(|other| async move { other.sessions().await }).await;
-        let mut sessions: Vec<SessionInfo> = others.into_iter().flatten().collect();
-        // A node of an earlier release reports only the name of the role.
-        let state = self.state();
-        for session in sessions.iter_mut().filter(|session| session.role == Oid(0)) {
-            session.role = state.role_named(&session.user).map_or(Oid(0), |role| role.oid);
-        }
-        sessions.extend(self.sessions().await.unwrap_or_default());
-        sessions.sort_unstable_by_key(|session| session.pid);
-        sessions
+    pub fn all_sessions(&self) -> BoxFuture<'_, Vec<SessionInfo>> {
+        Box::pin(async move {
+            let others = self.ask_others(|other| async move { other.sessions().await }).await;
+            let mut sessions: Vec<SessionInfo> = others.into_iter().flatten().collect();
+            // A node of an earlier release reports only the name of the role.
+            let state = self.state();
+            for session in sessions.iter_mut().filter(|session| session.role == Oid(0)) {
+                session.role = state.role_named(&session.user).map_or(Oid(0), |role| role.oid);
+            }
+            sessions.extend(self.sessions().await.unwrap_or_default());
+            sessions.sort_unstable_by_key(|session| session.pid);
+            sessions
+        })
     }
 
     /// Ends a session's statement, or the session, wherever it is; answers whether there is such a

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use common::error::Report;
+use futures::future::BoxFuture;
 use rand::seq::SliceRandom;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -235,13 +236,13 @@ impl Connector {
     }
 
     /// A session at the first host that gives one. The error lists what has failed at each.
-    pub async fn connect(&self) -> Result<Client, ConnectError> {
-        self.try_hosts().await
+    pub fn connect(&self) -> BoxFuture<'_, Result<Client, ConnectError>> {
+        Box::pin(self.try_hosts())
     }
 
     /// The same for logical replication.
-    pub async fn connect_for_replication(&self) -> Result<Replication, ConnectError> {
-        self.try_hosts().await
+    pub fn connect_for_replication(&self) -> BoxFuture<'_, Result<Replication, ConnectError>> {
+        Box::pin(self.try_hosts())
     }
 
     async fn try_hosts<S: Session>(&self) -> Result<S, ConnectError> {

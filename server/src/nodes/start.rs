@@ -130,8 +130,7 @@ impl Workers {
     ) -> Result<Self, ServerError> {
         let mut workers = Self(Vec::new());
         for number in 1..=count {
-            match Box::pin(Worker::open(storage(number), String::new(), environment.clone())).await
-            {
+            match Worker::open(storage(number), String::new(), environment.clone()).await {
                 Ok(worker) => {
                     directory.set(worker.group(), Arc::clone(&worker) as Arc<dyn WorkerApi>);
                     workers.0.push(worker);

@@ -110,7 +110,7 @@ async fn statement(session: &mut Session, text: &str) -> Result<Table, Report> {
     if done.is_err() {
         session.transaction.statement_failed();
     }
-    let ended = Box::pin(end_implicit(session, done.is_ok())).await;
+    let ended = end_implicit(session, done.is_ok()).await;
     session.end_transaction_locks().await;
     let table = done?;
     ended.map(|()| table)

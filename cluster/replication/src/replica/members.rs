@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use common::error::Report;
 use common::ids::ReplicaId;
+use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, LogIdOptionExt};
 use rpc::host_api::{self, MemberStatus, Members};
@@ -112,14 +113,19 @@ impl Replica {
     /// voters once they have caught up, and removes all others but the `readers`, which stay
     /// learners. It never removes itself, but must hand over first. Returns whether it has changed
     /// anything.
-    pub async fn step_towards(
-        &self,
-        wanted: &BTreeMap<ReplicaId, Peer>,
-        readers: &BTreeMap<ReplicaId, Peer>,
-    ) -> Result<bool, Report> {
-        let Some(change) = self.next_change(wanted, readers) else { return Ok(false) };
-        tracing::info!(replica = %self.key, %change, "the membership changes");
-        Box::pin(self.raft.change_membership(change, false)).await.map(|_| true).map_err(failure)
+    pub fn step_towards<'a>(
+        &'a self,
+        wanted: &'a BTreeMap<ReplicaId, Peer>,
+        readers: &'a BTreeMap<ReplicaId, Peer>,
+    ) -> BoxFuture<'a, Result<bool, Report>> {
+        Box::pin(async move {
+            let Some(change) = self.next_change(wanted, readers) else { return Ok(false) };
+            tracing::info!(replica = %self.key, %change, "the membership changes");
+            Box::pin(self.raft.change_membership(change, false))
+                .await
+                .map(|_| true)
+                .map_err(failure)
+        })
     }
 
     fn next_change(

@@ -26,6 +26,7 @@ use common::user_types::{UserType, UserTypeKind};
 use compiler::NamedColumn;
 use executor::session::SessionState;
 use functions::context::{ParameterTypes, SessionSettings};
+use futures::future::BoxFuture;
 use schema::rules::{change_of, uses_of};
 use schema::schema_view::{SchemaView, query_info};
 use syntax::ast::Expr;
@@ -48,21 +49,26 @@ pub fn has_unconverted(state: &CatalogState) -> bool {
         || state.rules().any(|it| it.has_text())
 }
 
-/// Converts those of the session's database. Returns how many it has converted, and for each one
-/// that stays, the name of its object and its error.
-pub async fn convert_definitions(
+/// For each definition that stays a text, the name of its object and its error.
+type KeptTexts = Vec<(String, Report)>;
+
+/// Converts those of the session's database. Returns how many it has converted, and those that
+/// stay.
+pub fn convert_definitions(
     session: &SessionState,
-) -> Result<(usize, Vec<(String, Report)>), Report> {
-    let mut total = 0;
-    loop {
-        let converter = Converter::new(session);
-        let (changes, base) = (converter.batch(), converter.view.state().version());
-        if changes.is_empty() {
-            return Ok((total, converter.kept.take()));
+) -> BoxFuture<'_, Result<(usize, KeptTexts), Report>> {
+    Box::pin(async move {
+        let mut total = 0;
+        loop {
+            let converter = Converter::new(session);
+            let (changes, base) = (converter.batch(), converter.view.state().version());
+            if changes.is_empty() {
+                return Ok((total, converter.kept.take()));
+            }
+            total += converter.converted.get();
+            session.coordinator.propose(base, &changes).await?;
         }
-        total += converter.converted.get();
-        session.coordinator.propose(base, &changes).await?;
-    }
+    })
 }
 
 /// Whether a converted index has entries that its definition would now compute in another way.

@@ -21,6 +21,7 @@ use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::newest_rows::NewestRows;
 use executor::session::{SessionState, temporary_tables};
+use futures::future::BoxFuture;
 use rpc::worker_api::LockMode;
 use schema::built_in::lookup;
 use schema::names::{generated_name, split_name};
@@ -102,8 +103,11 @@ pub fn unfilled_indexes(state: &CatalogState) -> Vec<Arc<Index>> {
 }
 
 /// Gives one of them its entries while writers go on, in a session that has no transaction.
-pub async fn fill_index(session: &mut SessionState, index: &Index) -> Result<(), Report> {
-    rebuild_all(session, vec![(index.table, Some(index.oid))], true).await
+pub fn fill_index<'a>(
+    session: &'a mut SessionState,
+    index: &'a Index,
+) -> BoxFuture<'a, Result<(), Report>> {
+    Box::pin(rebuild_all(session, vec![(index.table, Some(index.oid))], true))
 }
 
 async fn rebuild_all(

@@ -22,6 +22,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use futures::future::BoxFuture;
 use partition::hash::buckets_for;
 use rpc::worker_api::LockMode;
 use schema::storage_parameters::{
@@ -149,22 +150,24 @@ pub(crate) async fn partition_by(
 
 /// Hashes a table for a plan, in a session that has no transaction, unless it has changed its
 /// partitioning since `seen`. Its partitions go on splitting as they grow.
-pub async fn hash_table(
-    session: &mut SessionState,
-    seen: &Table,
+pub fn hash_table<'a>(
+    session: &'a mut SessionState,
+    seen: &'a Table,
     partitions: u32,
-) -> Result<(), Report> {
-    let option = |name: &str, value: String| (name.to_owned(), Some(value));
-    let options =
-        [option(PARTITIONS, partitions.to_string()), option(POLICY, "dynamic".to_owned())];
-    let is_alone = session.open_block(true);
-    let done = match locked_in(session, seen.oid, LockMode::ShareUpdateExclusive).await {
-        Ok(Some(table)) if table.storage == seen.storage => {
-            Box::pin(repartition(session, &table, None, &options)).await
-        }
-        locked => locked.map(drop),
-    };
-    end_alone(session, is_alone, done.map(|()| StatementResult::Empty)).await.map(drop)
+) -> BoxFuture<'a, Result<(), Report>> {
+    Box::pin(async move {
+        let option = |name: &str, value: String| (name.to_owned(), Some(value));
+        let options =
+            [option(PARTITIONS, partitions.to_string()), option(POLICY, "dynamic".to_owned())];
+        let is_alone = session.open_block(true);
+        let done = match locked_in(session, seen.oid, LockMode::ShareUpdateExclusive).await {
+            Ok(Some(table)) if table.storage == seen.storage => {
+                Box::pin(repartition(session, &table, None, &options)).await
+            }
+            locked => locked.map(drop),
+        };
+        end_alone(session, is_alone, done.map(|()| StatementResult::Empty)).await.map(drop)
+    })
 }
 
 fn refuse_declarative(table: &Table) -> Result<(), Report> {

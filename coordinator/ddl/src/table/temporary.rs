@@ -12,6 +12,7 @@ use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use executor::session::temporary_tables::tables_of_commit;
+use futures::future::BoxFuture;
 
 use crate::change::consequences::Consequences;
 use crate::change::ids::Ids;
@@ -23,15 +24,18 @@ use crate::lookup::context::DdlContext;
 use crate::table::truncate;
 
 /// Does what ON COMMIT says, when a transaction has ended. If that fails, the next commit does it.
-pub async fn after_commit(session: &mut SessionState) -> Result<(), Report> {
-    if !std::mem::take(&mut session.temporary_work) {
-        return Ok(());
-    }
-    let Err(cause) = run_actions(session).await else { return Ok(()) };
-    session.temporary_work = true;
-    // Any other code would tell the client that the transaction has had no effect.
-    let message = "the transaction has committed, but its ON COMMIT actions have failed";
-    Err(Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message).with_detail(cause.to_string()))
+pub fn after_commit(session: &mut SessionState) -> BoxFuture<'_, Result<(), Report>> {
+    Box::pin(async move {
+        if !std::mem::take(&mut session.temporary_work) {
+            return Ok(());
+        }
+        let Err(cause) = run_actions(session).await else { return Ok(()) };
+        session.temporary_work = true;
+        // Any other code would tell the client that the transaction has had no effect.
+        let message = "the transaction has committed, but its ON COMMIT actions have failed";
+        Err(Report::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, message)
+            .with_detail(cause.to_string()))
+    })
 }
 
 async fn run_actions(session: &mut SessionState) -> Result<(), Report> {
@@ -133,14 +137,14 @@ async fn drop_with_dependents(
 
 /// DISCARD TEMP, and the end of a session: drops its temporary objects, and the objects elsewhere
 /// that depend on them.
-pub async fn discard(session: &mut SessionState) -> Result<(), Report> {
-    drop_objects(session, false).await
+pub fn discard(session: &mut SessionState) -> BoxFuture<'_, Result<(), Report>> {
+    Box::pin(drop_objects(session, false))
 }
 
 /// Drops a temporary schema that the session has taken over, with its objects and their dependents.
 /// By the missing schema its owner learns of the loss, should it come back.
-pub async fn drop_abandoned_schema(session: &mut SessionState) -> Result<(), Report> {
-    drop_objects(session, true).await
+pub fn drop_abandoned_schema(session: &mut SessionState) -> BoxFuture<'_, Result<(), Report>> {
+    Box::pin(drop_objects(session, true))
 }
 
 async fn drop_objects(session: &mut SessionState, with_schema: bool) -> Result<(), Report> {

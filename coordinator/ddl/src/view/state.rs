@@ -8,6 +8,7 @@ use common::ids::Oid;
 use executor::inner_queries::{drop_table, run};
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use futures::future::BoxFuture;
 use syntax::ast::ObjectName;
 use syntax::parse::parse_table;
 use views::{STATE_COLUMNS, STATE_SCHEMA, state_name};
@@ -17,22 +18,32 @@ use crate::change::proposal::propose_now;
 use crate::change::transaction::end_alone;
 
 /// Creates that of a view, unless it exists. The session is a superuser's, and in no block.
-pub async fn provide_view_state(session: &mut SessionState, view: Oid) -> Result<(), Report> {
-    if session.state().schema_named(STATE_SCHEMA).is_none() {
-        session.open_block(true);
-        let done = create_schema(session).await.map(|()| StatementResult::Empty);
-        end_alone(session, true, done).await?;
-    }
-    if session.state().table_named(STATE_SCHEMA, &state_name(view)).is_some() {
-        return Ok(());
-    }
-    run(session, parse_table(ObjectName::new([STATE_SCHEMA, &state_name(view)]), STATE_COLUMNS)?)
+pub fn provide_view_state(
+    session: &mut SessionState,
+    view: Oid,
+) -> BoxFuture<'_, Result<(), Report>> {
+    Box::pin(async move {
+        if session.state().schema_named(STATE_SCHEMA).is_none() {
+            session.open_block(true);
+            let done = create_schema(session).await.map(|()| StatementResult::Empty);
+            end_alone(session, true, done).await?;
+        }
+        if session.state().table_named(STATE_SCHEMA, &state_name(view)).is_some() {
+            return Ok(());
+        }
+        run(
+            session,
+            parse_table(ObjectName::new([STATE_SCHEMA, &state_name(view)]), STATE_COLUMNS)?,
+        )
         .await
+    })
 }
 
 /// Drops it.
-pub async fn drop_view_state(session: &mut SessionState, view: Oid) -> Result<(), Report> {
-    drop_table(session, ObjectName::new([STATE_SCHEMA, &state_name(view)])).await
+pub fn drop_view_state(session: &mut SessionState, view: Oid) -> BoxFuture<'_, Result<(), Report>> {
+    Box::pin(async move {
+        drop_table(session, ObjectName::new([STATE_SCHEMA, &state_name(view)])).await
+    })
 }
 
 async fn create_schema(session: &mut SessionState) -> Result<(), Report> {

@@ -5,6 +5,7 @@ use catalog::objects::triggers::ConstraintTiming;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
 use schema::names;
 use syntax::ast::ObjectName;
 
@@ -13,31 +14,33 @@ use crate::result::StatementResult;
 use crate::session::SessionState;
 
 /// Runs SET CONSTRAINTS.
-pub async fn set_constraints(
-    session: &mut SessionState,
-    names: &[ObjectName],
+pub fn set_constraints<'a>(
+    session: &'a mut SessionState,
+    names: &'a [ObjectName],
     deferred: bool,
-) -> Result<StatementResult, Report> {
-    let done = || Ok(StatementResult::Command("SET CONSTRAINTS".to_owned()));
-    if !session.transaction.is_begun() {
-        let message = "SET CONSTRAINTS can only be used in transaction blocks";
-        session.notices.push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
-    }
-    let constraints = match names {
-        [] => None,
-        names => {
-            let mut oids = Vec::new();
-            for name in names {
-                oids.extend(named(session, name, deferred)?);
-            }
-            Some(oids)
+) -> BoxFuture<'a, Result<StatementResult, Report>> {
+    Box::pin(async move {
+        let done = || Ok(StatementResult::Command("SET CONSTRAINTS".to_owned()));
+        if !session.transaction.is_begun() {
+            let message = "SET CONSTRAINTS can only be used in transaction blocks";
+            session.notices.push(Report::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
         }
-    };
-    session.transaction.set_constraints(constraints.as_deref(), deferred);
-    if !deferred {
-        check::run_deferred(session, constraints.as_deref()).await?;
-    }
-    done()
+        let constraints = match names {
+            [] => None,
+            names => {
+                let mut oids = Vec::new();
+                for name in names {
+                    oids.extend(named(session, name, deferred)?);
+                }
+                Some(oids)
+            }
+        };
+        session.transaction.set_constraints(constraints.as_deref(), deferred);
+        if !deferred {
+            check::run_deferred(session, constraints.as_deref()).await?;
+        }
+        done()
+    })
 }
 
 /// The deferrable constraints of a name, in the first schema that has one; another kind is refused

@@ -15,6 +15,7 @@ use functions::context::{CatalogLookup, SessionSettings};
 use functions::domains::Guard;
 use functions::evaluation::call_order::RowCalls;
 use functions::routines::has_call;
+use futures::future::BoxFuture;
 use schema::privileges::{check_expression, refused_in_tables};
 use schema::target_table::{TargetTable, check_domain, guard};
 use schema::target_tree::Member;
@@ -402,28 +403,36 @@ impl CopyIn {
     }
 
     /// Takes the next piece of the data.
-    pub async fn push(&mut self, session: &mut SessionState, chunk: &[u8]) -> Result<(), Report> {
-        let session = &mut *AsOwner::in_job(session, self.relation)?;
-        self.reader.push(chunk);
-        self.take_rows(session, false).await.map_err(|error| self.rows.redacted(session, error))
+    pub fn push<'a>(
+        &'a mut self,
+        session: &'a mut SessionState,
+        chunk: &'a [u8],
+    ) -> BoxFuture<'a, Result<(), Report>> {
+        Box::pin(async move {
+            let session = &mut *AsOwner::in_job(session, self.relation)?;
+            self.reader.push(chunk);
+            self.take_rows(session, false).await.map_err(|error| self.rows.redacted(session, error))
+        })
     }
 
     /// The end of the data: returns how many rows there were.
-    pub async fn finish(mut self, session: &mut SessionState) -> Result<u64, Report> {
-        let mut acting = AsOwner::in_job(session, self.relation)?;
-        let taken = self.take_rows(&mut acting, true).await;
-        let written = async {
-            taken?;
-            acting.notices.extend(self.skipped.as_ref().and_then(SkippedRows::total));
-            let count = self.writer.finish(&mut acting).await?;
-            end_statement(&mut acting, &self.written).await.map(|()| count)
-        };
-        let mut finished: Result<u64, Report> = written.await;
-        drop(acting);
-        if self.ends_block && finished.is_ok() {
-            finished = Box::pin(end_implicit(session, true)).await.and(finished);
-        }
-        finished.map_err(|error| self.rows.redacted(session, error))
+    pub fn finish(mut self, session: &mut SessionState) -> BoxFuture<'_, Result<u64, Report>> {
+        Box::pin(async move {
+            let mut acting = AsOwner::in_job(session, self.relation)?;
+            let taken = self.take_rows(&mut acting, true).await;
+            let written = async {
+                taken?;
+                acting.notices.extend(self.skipped.as_ref().and_then(SkippedRows::total));
+                let count = self.writer.finish(&mut acting).await?;
+                end_statement(&mut acting, &self.written).await.map(|()| count)
+            };
+            let mut finished: Result<u64, Report> = written.await;
+            drop(acting);
+            if self.ends_block && finished.is_ok() {
+                finished = end_implicit(session, true).await.and(finished);
+            }
+            finished.map_err(|error| self.rows.redacted(session, error))
+        })
     }
 
     async fn take_rows(&mut self, session: &mut SessionState, at_end: bool) -> Result<(), Report> {

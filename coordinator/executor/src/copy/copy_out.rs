@@ -6,6 +6,7 @@ use std::sync::Arc;
 use common::error::Report;
 use common::sqlstate::SqlState;
 use compiler::bound::{BoundStatement, OutputColumn};
+use futures::future::BoxFuture;
 use schema::privileges;
 use syntax::ast::{Expr, ObjectName, Select, Source};
 use syntax::parse::ParsedStatement;
@@ -33,49 +34,53 @@ pub struct CopyOut {
 }
 
 /// Checks the statement and starts the query.
-pub async fn begin(
-    session: &mut SessionState,
-    outer: &Prepared,
-    copy: &Copy,
-) -> Result<CopyOut, Report> {
-    let file = files::named(session, &copy.file, false)?;
-    let mut relation = None;
-    let statement = match &copy.rows {
-        CopyRows::Query(query) => outer.statement.with_statement(Statement::Query(query.clone())),
-        CopyRows::Table { name, columns } => {
-            let table = CopyTable::find(session, name, columns, false)?;
-            let query = table_query(session, &table)?;
-            relation = Some(table.relation);
-            ParsedStatement::built(query)
+pub fn begin<'a>(
+    session: &'a mut SessionState,
+    outer: &'a Prepared,
+    copy: &'a Copy,
+) -> BoxFuture<'a, Result<CopyOut, Report>> {
+    Box::pin(async move {
+        let file = files::named(session, &copy.file, false)?;
+        let mut relation = None;
+        let statement = match &copy.rows {
+            CopyRows::Query(query) => {
+                outer.statement.with_statement(Statement::Query(query.clone()))
+            }
+            CopyRows::Table { name, columns } => {
+                let table = CopyTable::find(session, name, columns, false)?;
+                let query = table_query(session, &table)?;
+                relation = Some(table.relation);
+                ParsedStatement::built(query)
+            }
+        };
+        let prepared = session.prepare(&statement, Vec::new())?;
+        if let Some(denied) = &prepared.denied {
+            return Err(Report::clone(denied));
         }
-    };
-    let prepared = session.prepare(&statement, Vec::new())?;
-    if let Some(denied) = &prepared.denied {
-        return Err(Report::clone(denied));
-    }
-    if !prepared.returns_rows() {
-        return Err(Report::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            "COPY query must have a RETURNING clause",
-        ));
-    }
-    let names: Vec<&str> = prepared.columns().iter().map(|c| c.name.as_str()).collect();
-    let all_columns: Vec<&str> = relation
-        .iter()
-        .flat_map(|relation| &relation.columns)
-        .map(|column| column.name.as_str())
-        .collect();
-    let relation = relation.as_deref().map_or("", |relation| &relation.name);
-    let shape = CopyShape {
-        relation,
-        columns: &names,
-        all_columns: &all_columns,
-        is_from: false,
-        client_encoding: session.settings.client_encoding(),
-    };
-    let options = copy_options(&copy.options, &shape)?;
-    let rows = rows_of(session, &prepared).await?;
-    Ok(CopyOut { file, options, columns: Arc::clone(prepared.columns()), rows })
+        if !prepared.returns_rows() {
+            return Err(Report::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "COPY query must have a RETURNING clause",
+            ));
+        }
+        let names: Vec<&str> = prepared.columns().iter().map(|c| c.name.as_str()).collect();
+        let all_columns: Vec<&str> = relation
+            .iter()
+            .flat_map(|relation| &relation.columns)
+            .map(|column| column.name.as_str())
+            .collect();
+        let relation = relation.as_deref().map_or("", |relation| &relation.name);
+        let shape = CopyShape {
+            relation,
+            columns: &names,
+            all_columns: &all_columns,
+            is_from: false,
+            client_encoding: session.settings.client_encoding(),
+        };
+        let options = copy_options(&copy.options, &shape)?;
+        let rows = rows_of(session, &prepared).await?;
+        Ok(CopyOut { file, options, columns: Arc::clone(prepared.columns()), rows })
+    })
 }
 
 /// Starts the query.

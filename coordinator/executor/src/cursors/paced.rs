@@ -15,6 +15,7 @@ use common::datum::Datum;
 use common::error::Report;
 use compiler::bound::BoundStatement;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
 use crate::execute::attempt::HeldSnapshot;
@@ -79,19 +80,21 @@ impl PacedRows {
     }
 
     /// Computes rows until there are so many in all, or no more. Returns the new ones, if any.
-    pub async fn up_to(
-        &mut self,
-        session: &mut SessionState,
+    pub fn up_to<'a>(
+        &'a mut self,
+        session: &'a mut SessionState,
         total: u64,
-    ) -> Result<Option<ResultStream>, Report> {
-        if self.is_done || self.computed >= total {
-            return Ok(None);
-        }
-        let own = self.snapshot.as_ref().map_or_else(Weak::new, Arc::downgrade);
-        let outer = std::mem::replace(&mut session.statement.attempt.snapshot, own);
-        let rows = Box::pin(self.spooled(session, total)).await;
-        session.statement.attempt.snapshot = outer;
-        Ok(Some(rows?.into_stream()))
+    ) -> BoxFuture<'a, Result<Option<ResultStream>, Report>> {
+        Box::pin(async move {
+            if self.is_done || self.computed >= total {
+                return Ok(None);
+            }
+            let own = self.snapshot.as_ref().map_or_else(Weak::new, Arc::downgrade);
+            let outer = std::mem::replace(&mut session.statement.attempt.snapshot, own);
+            let rows = Box::pin(self.spooled(session, total)).await;
+            session.statement.attempt.snapshot = outer;
+            Ok(Some(rows?.into_stream()))
+        })
     }
 
     async fn spooled(&mut self, session: &mut SessionState, total: u64) -> Result<Spool, Report> {

@@ -9,6 +9,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use compiler::bound::{BoundCursor, BoundDeclare, BoundStatement, OutputColumn};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use syntax::statement::cursor::Movement;
 
 use crate::cursors::paced::{PacedRows, followed};
@@ -55,28 +56,30 @@ pub fn check(session: &SessionState, prepared: &Prepared) -> Result<(), Report> 
 }
 
 /// Runs one.
-pub async fn execute(
-    session: &mut SessionState,
-    prepared: &Arc<Prepared>,
-    statement: &BoundCursor,
-    parameters: &[Datum],
-) -> Result<StatementResult, Report> {
-    match statement {
-        BoundCursor::Declare(declare) => {
-            self::declare(session, prepared, declare, parameters).await
+pub fn execute<'a>(
+    session: &'a mut SessionState,
+    prepared: &'a Arc<Prepared>,
+    statement: &'a BoundCursor,
+    parameters: &'a [Datum],
+) -> BoxFuture<'a, Result<StatementResult, Report>> {
+    Box::pin(async move {
+        match statement {
+            BoundCursor::Declare(declare) => {
+                self::declare(session, prepared, declare, parameters).await
+            }
+            BoundCursor::Fetch { name, movement, is_move } => {
+                fetch(session, name, *movement, *is_move).await
+            }
+            BoundCursor::Close(None) => {
+                session.cursors.close_all();
+                Ok(StatementResult::Command("CLOSE CURSOR ALL".into()))
+            }
+            BoundCursor::Close(Some(name)) => match session.cursors.close(name) {
+                true => Ok(StatementResult::Command("CLOSE CURSOR".into())),
+                false => Err(missing(name)),
+            },
         }
-        BoundCursor::Fetch { name, movement, is_move } => {
-            fetch(session, name, *movement, *is_move).await
-        }
-        BoundCursor::Close(None) => {
-            session.cursors.close_all();
-            Ok(StatementResult::Command("CLOSE CURSOR ALL".into()))
-        }
-        BoundCursor::Close(Some(name)) => match session.cursors.close(name) {
-            true => Ok(StatementResult::Command("CLOSE CURSOR".into())),
-            false => Err(missing(name)),
-        },
-    }
+    })
 }
 
 async fn declare(
@@ -137,31 +140,33 @@ async fn declare(
 
 /// Opens a cursor over the result of a statement that DECLARE does not take, such as EXECUTE or DML
 /// with RETURNING. The statement runs to its end now.
-pub async fn open_result(
-    session: &mut SessionState,
+pub fn open_result<'a>(
+    session: &'a mut SessionState,
     name: String,
-    statement: &str,
+    statement: &'a str,
     columns: Arc<[OutputColumn]>,
     rows: RowReader,
-) -> Result<(), Report> {
-    let batches = futures::stream::try_unfold((rows, Arc::clone(&columns)), next_batch);
-    let mut rows = ScrollRows::new(Box::pin(batches), Scroll::Always, 0);
-    rows.read_all().await?;
-    let parts = CursorParts {
-        name,
-        statement: statement.into(),
-        columns,
-        keys: Vec::new(),
-        relations: Vec::new(),
-        state: session.state(),
-        is_binary: false,
-        formats: vec![0],
-        is_holdable: false,
-        created_micros: session.coordinator.clock.unix_micros(),
-        rows,
-    };
-    session.cursors.open(parts, session.transaction.savepoints())?;
-    Ok(())
+) -> BoxFuture<'a, Result<(), Report>> {
+    Box::pin(async move {
+        let batches = futures::stream::try_unfold((rows, Arc::clone(&columns)), next_batch);
+        let mut rows = ScrollRows::new(Box::pin(batches), Scroll::Always, 0);
+        rows.read_all().await?;
+        let parts = CursorParts {
+            name,
+            statement: statement.into(),
+            columns,
+            keys: Vec::new(),
+            relations: Vec::new(),
+            state: session.state(),
+            is_binary: false,
+            formats: vec![0],
+            is_holdable: false,
+            created_micros: session.coordinator.clock.unix_micros(),
+            rows,
+        };
+        session.cursors.open(parts, session.transaction.savepoints())?;
+        Ok(())
+    })
 }
 
 type Unread = (RowReader, Arc<[OutputColumn]>);
@@ -180,59 +185,68 @@ async fn next_batch((mut rows, columns): Unread) -> Result<Option<(RecordBatch, 
     Ok(Some((batch_of(&columns, &read)?, (rows, columns))))
 }
 
-/// The rows of a query, by its plan: a stream, and those that follow it.
-pub async fn rows_of(
-    session: &mut SessionState,
-    prepared: &Arc<Prepared>,
-    statement: &BoundStatement,
-    parameters: &[Datum],
-) -> Result<(ResultStream, Option<Box<PacedRows>>), Report> {
-    let query = Arc::new(prepared.with_statement(statement.clone()));
-    if let Some(paced) = Box::pin(PacedRows::start(session, &query, parameters)).await? {
-        return Ok((followed(None, None), Some(paced)));
-    }
-    match execute_by_plan(session, &query, &query.bound.statement, parameters).await? {
-        StatementResult::Rows { rows: Rows::Batches(rows), .. } => Ok((rows, None)),
-        // A lone call of a function that waits is evaluated without a plan.
-        StatementResult::Rows { rows: Rows::Values(rows), .. } => {
-            Ok((futures::stream::iter([batch_of(&result_columns(statement), &rows)]).boxed(), None))
+/// A stream of rows, and the rows that follow it.
+type QueryRows = (ResultStream, Option<Box<PacedRows>>);
+
+/// The rows of a query, by its plan.
+pub fn rows_of<'a>(
+    session: &'a mut SessionState,
+    prepared: &'a Arc<Prepared>,
+    statement: &'a BoundStatement,
+    parameters: &'a [Datum],
+) -> BoxFuture<'a, Result<QueryRows, Report>> {
+    Box::pin(async move {
+        let query = Arc::new(prepared.with_statement(statement.clone()));
+        if let Some(paced) = Box::pin(PacedRows::start(session, &query, parameters)).await? {
+            return Ok((followed(None, None), Some(paced)));
         }
-        _ => Err(Report::internal("the query of a cursor gave no batches")),
-    }
+        match execute_by_plan(session, &query, &query.bound.statement, parameters).await? {
+            StatementResult::Rows { rows: Rows::Batches(rows), .. } => Ok((rows, None)),
+            // A lone call of a function that waits is evaluated without a plan.
+            StatementResult::Rows { rows: Rows::Values(rows), .. } => Ok((
+                futures::stream::iter([batch_of(&result_columns(statement), &rows)]).boxed(),
+                None,
+            )),
+            _ => Err(Report::internal("the query of a cursor gave no batches")),
+        }
+    })
 }
 
 /// Computes the [paced](super::paced) rows that a movement reaches.
-pub async fn compute(
-    session: &mut SessionState,
-    cursor: &Cursor,
+pub fn compute<'a>(
+    session: &'a mut SessionState,
+    cursor: &'a Cursor,
     movement: Movement,
-) -> Result<(), Report> {
-    cursor.check()?;
-    let mut rows = cursor.rows.lock().await;
-    let Some(mut paced) = rows.paced.take() else { return Ok(()) };
-    let total = match movement {
-        Movement::Forward(on @ 1..)
-        | Movement::Relative(on @ 1..)
-        | Movement::Backward(on @ ..0) => rows.at().saturating_add(on.unsigned_abs()),
-        Movement::Absolute(row) => u64::try_from(row).unwrap_or(u64::MAX),
-        Movement::Forward(_) | Movement::Relative(_) | Movement::Backward(_) => 0,
-    };
-    drop(rows);
-    // The cursor cannot be used by its own functions, nor after one has failed or been cancelled.
-    cursor.fail();
-    let more = paced.up_to(session, total).await?;
-    cursor.failed.store(false, Ordering::Relaxed);
-    let mut rows = cursor.rows.lock().await;
-    rows.append(more);
-    rows.paced = Some(paced);
-    Ok(())
+) -> BoxFuture<'a, Result<(), Report>> {
+    Box::pin(async move {
+        cursor.check()?;
+        let mut rows = cursor.rows.lock().await;
+        let Some(mut paced) = rows.paced.take() else { return Ok(()) };
+        let total = match movement {
+            Movement::Forward(on @ 1..)
+            | Movement::Relative(on @ 1..)
+            | Movement::Backward(on @ ..0) => rows.at().saturating_add(on.unsigned_abs()),
+            Movement::Absolute(row) => u64::try_from(row).unwrap_or(u64::MAX),
+            Movement::Forward(_) | Movement::Relative(_) | Movement::Backward(_) => 0,
+        };
+        drop(rows);
+        // The cursor cannot be used by its own functions, nor after one has failed or been
+        // cancelled.
+        cursor.fail();
+        let more = paced.up_to(session, total).await?;
+        cursor.failed.store(false, Ordering::Relaxed);
+        let mut rows = cursor.rows.lock().await;
+        rows.append(more);
+        rows.paced = Some(paced);
+        Ok(())
+    })
 }
 
 /// Before the block commits: computes and reads all rows of the cursors that outlive it.
 pub(crate) async fn hold(session: &mut SessionState) -> Result<(), Report> {
     for cursor in session.cursors.all() {
         if cursor.is_holdable && cursor.check().is_ok() {
-            Box::pin(compute(session, &cursor, Movement::Absolute(-1))).await?;
+            compute(session, &cursor, Movement::Absolute(-1)).await?;
             cursor.rows.lock().await.paced = None;
         }
     }

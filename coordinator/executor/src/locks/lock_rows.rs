@@ -12,6 +12,7 @@ use batch::memory::batch_sizes::RequestSize;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId};
+use futures::future::BoxFuture;
 use rpc::worker_api::{
     FoundRow, LockMode, LockRequest, LockWait, LockedRow, PartitionRef, WaitLimit,
 };
@@ -21,18 +22,20 @@ use schema::write_set::Destination;
 use txn::transaction::Transaction;
 
 /// Locks rows at their owners, and answers the newest row for each key, in the keys' order.
-pub async fn lock_rows(
-    transaction: &mut Transaction,
-    target: &TargetTable,
+pub fn lock_rows<'a>(
+    transaction: &'a mut Transaction,
+    target: &'a TargetTable,
     keys: Vec<Bytes>,
     mode: LockMode,
     wait: LockWait,
-) -> Result<Vec<Option<FoundRow>>, Report> {
-    Ok(try_lock_rows(transaction, target, &keys, mode, wait)
-        .await?
-        .into_iter()
-        .map(LockedRow::found)
-        .collect())
+) -> BoxFuture<'a, Result<Vec<Option<FoundRow>>, Report>> {
+    Box::pin(async move {
+        Ok(try_lock_rows(transaction, target, &keys, mode, wait)
+            .await?
+            .into_iter()
+            .map(LockedRow::found)
+            .collect())
+    })
 }
 
 /// As [`lock_rows`], and reports which rows SKIP LOCKED has left out.

@@ -15,6 +15,7 @@ use catalog::state::CatalogState;
 use common::error::{Report, SqlError};
 use common::ids::{CatalogVersion, GroupId, Oid, RelationId};
 use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
 use rpc::worker_api::{LockMode, LockTableRequest, LockWait, WaitLimit};
 use schema::privileges;
 use schema::schema_view::{SchemaView, has_option};
@@ -31,32 +32,34 @@ use crate::stale_map::{self, Routed};
 const ATTEMPTS_MAX: usize = 100;
 
 /// LOCK TABLE.
-pub async fn execute(
-    session: &mut SessionState,
-    prepared: &Prepared,
-    lock: &Lock,
-) -> Result<StatementResult, Report> {
-    if !session.transaction.is_open() {
-        return Err(Report::new(
-            SqlState::NO_ACTIVE_SQL_TRANSACTION,
-            "LOCK TABLE can only be used in transaction blocks",
-        ));
-    }
-    let mode = mode_of(lock.mode);
-    let wait = session.lock_wait();
-    let wait = if lock.nowait { wait.with_limit(WaitLimit::No) } else { wait };
-    let wanted = LockRequest { mode, stops_readers: mode == LockMode::AccessExclusive, wait };
-    for target in &lock.tables {
-        let tables = resolve(session, &prepared.view, target, mode)?;
-        for table in &tables {
-            lock_following(session, *table, wanted, |_, _| true).await?;
+pub fn execute<'a>(
+    session: &'a mut SessionState,
+    prepared: &'a Prepared,
+    lock: &'a Lock,
+) -> BoxFuture<'a, Result<StatementResult, Report>> {
+    Box::pin(async move {
+        if !session.transaction.is_open() {
+            return Err(Report::new(
+                SqlState::NO_ACTIVE_SQL_TRANSACTION,
+                "LOCK TABLE can only be used in transaction blocks",
+            ));
         }
-        // After a wait the name may mean another table, or one with other partitions.
-        if resolve(session, &session.view(), target, mode)? != tables {
-            return Err(outdated());
+        let mode = mode_of(lock.mode);
+        let wait = session.lock_wait();
+        let wait = if lock.nowait { wait.with_limit(WaitLimit::No) } else { wait };
+        let wanted = LockRequest { mode, stops_readers: mode == LockMode::AccessExclusive, wait };
+        for target in &lock.tables {
+            let tables = resolve(session, &prepared.view, target, mode)?;
+            for table in &tables {
+                lock_following(session, *table, wanted, |_, _| true).await?;
+            }
+            // After a wait the name may mean another table, or one with other partitions.
+            if resolve(session, &session.view(), target, mode)? != tables {
+                return Err(outdated());
+            }
         }
-    }
-    Ok(StatementResult::Command("LOCK TABLE".to_owned()))
+        Ok(StatementResult::Command("LOCK TABLE".to_owned()))
+    })
 }
 
 /// The tables that a name in LOCK TABLE stands for.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use common::error::Report;
 use common::ids::{CatalogVersion, Timestamp};
 use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
 use rpc::worker_api::{LockWait, ReadAt, Reading, WaitLimit};
 use schema::isolation::Modes;
 use schema::write_set::{Refusal, WriteSet};
@@ -40,40 +41,42 @@ impl SessionState {
 
     /// Commits the open transaction, its rows and its schema changes together; the time of the
     /// rows' commit, if there were any.
-    pub async fn commit(&mut self) -> Result<Option<Timestamp>, Report> {
-        if (self.transaction.has_deferred() || self.schema_changes.is_some())
-            && let Err(error) = Box::pin(self.finish_writes()).await
-        {
-            self.rollback().await;
-            return Err(error);
-        }
-        let temporary_schema = schema_after_commit(self);
-        if let Err(lost) = self.locks.require_held().and_then(|()| require_schema(self)) {
-            self.rollback().await;
-            return Err(lost);
-        }
-        let version = self.coordinator.cache.peek().version();
-        self.schema_marks.clear();
-        self.new_labels.clear();
-        let mut notifications = self.notifications.take();
-        if let Some(work) = &mut notifications
-            && let Err(error) = Box::pin(self.prepare_notifications(work)).await
-        {
-            self.rollback().await;
-            return Err(error);
-        }
-        let at = match (self.schema_changes.take(), notifications) {
-            (None, None) => self.transaction.commit(version).await,
-            (changes, notifications) => {
-                Box::pin(self.commit_with(changes, notifications, version)).await
+    pub fn commit(&mut self) -> BoxFuture<'_, Result<Option<Timestamp>, Report>> {
+        Box::pin(async move {
+            if (self.transaction.has_deferred() || self.schema_changes.is_some())
+                && let Err(error) = Box::pin(self.finish_writes()).await
+            {
+                self.rollback().await;
+                return Err(error);
             }
-        }?;
-        self.committed_temporary_schema = temporary_schema;
-        self.connected.effects.note();
-        if self.temporary_work {
-            Arc::clone(&self.hosts.statements).after_commit(self).await?;
-        }
-        Ok(at)
+            let temporary_schema = schema_after_commit(self);
+            if let Err(lost) = self.locks.require_held().and_then(|()| require_schema(self)) {
+                self.rollback().await;
+                return Err(lost);
+            }
+            let version = self.coordinator.cache.peek().version();
+            self.schema_marks.clear();
+            self.new_labels.clear();
+            let mut notifications = self.notifications.take();
+            if let Some(work) = &mut notifications
+                && let Err(error) = Box::pin(self.prepare_notifications(work)).await
+            {
+                self.rollback().await;
+                return Err(error);
+            }
+            let at = match (self.schema_changes.take(), notifications) {
+                (None, None) => self.transaction.commit(version).await,
+                (changes, notifications) => {
+                    Box::pin(self.commit_with(changes, notifications, version)).await
+                }
+            }?;
+            self.committed_temporary_schema = temporary_schema;
+            self.connected.effects.note();
+            if self.temporary_work {
+                Arc::clone(&self.hosts.statements).after_commit(self).await?;
+            }
+            Ok(at)
+        })
     }
 
     /// Writes the messages for the change stream, and makes sure that the rest can be sent.
@@ -155,15 +158,17 @@ impl SessionState {
     }
 
     /// Goes back to a savepoint, which stays.
-    pub async fn roll_back_to_savepoint(&mut self, position: usize) -> Result<(), Report> {
-        self.take_over_settings();
-        self.transaction.roll_back_to(position).await?;
-        self.locks.roll_back_to(position).await;
-        self.notifications.roll_back_to(position);
-        self.roll_back_schema_to(position).await?;
-        self.settings_scope.roll_back_to(position, &mut self.settings);
-        self.cursors.roll_back_to(position);
-        Ok(())
+    pub fn roll_back_to_savepoint(&mut self, position: usize) -> BoxFuture<'_, Result<(), Report>> {
+        Box::pin(async move {
+            self.take_over_settings();
+            self.transaction.roll_back_to(position).await?;
+            self.locks.roll_back_to(position).await;
+            self.notifications.roll_back_to(position);
+            self.roll_back_schema_to(position).await?;
+            self.settings_scope.roll_back_to(position, &mut self.settings);
+            self.cursors.roll_back_to(position);
+            Ok(())
+        })
     }
 
     /// Forgets a savepoint; what was done since stays.
@@ -177,16 +182,18 @@ impl SessionState {
     }
 
     /// Ends the open transaction without its work.
-    pub async fn rollback(&mut self) {
-        self.schema_marks.clear();
-        self.new_labels.clear();
-        self.temporary_work = false;
-        self.notifications.take();
-        Box::pin(self.transaction.rollback()).await;
-        if let Some(changes) = self.schema_changes.take() {
-            Box::pin(changes.discard()).await;
-            self.sequences.forget_own();
-        }
+    pub fn rollback(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.schema_marks.clear();
+            self.new_labels.clear();
+            self.temporary_work = false;
+            self.notifications.take();
+            Box::pin(self.transaction.rollback()).await;
+            if let Some(changes) = self.schema_changes.take() {
+                Box::pin(changes.discard()).await;
+                self.sequences.forget_own();
+            }
+        })
     }
 
     /// Opens a block, unless there is one; answers whether it did.
@@ -202,24 +209,26 @@ impl SessionState {
     /// Under `partita.read_staleness`, gives a stale snapshot to a read-only block at its first
     /// query, or to a query by itself that only reads. Answers whether it has opened a block for
     /// that.
-    pub async fn begin_stale_read(&mut self, prepared: &Prepared) -> bool {
-        // Even a read-only transaction may write temporary tables.
-        let Some(bound) =
-            self.settings.read_staleness().filter(|_| self.temporary_schema.is_none())
-        else {
-            return false;
-        };
-        let may = if self.transaction.is_begun() {
-            self.transaction.may_read_stale()
-        } else {
-            prepared.footprint() == Footprint::Reads
-        };
-        if may && let Some(snapshot) = self.coordinator.stale_snapshot(bound).await {
-            let opened = self.open_block(true);
-            self.transaction.read_stale(snapshot);
-            return opened;
-        }
-        false
+    pub fn begin_stale_read<'a>(&'a mut self, prepared: &'a Prepared) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            // Even a read-only transaction may write temporary tables.
+            let Some(bound) =
+                self.settings.read_staleness().filter(|_| self.temporary_schema.is_none())
+            else {
+                return false;
+            };
+            let may = if self.transaction.is_begun() {
+                self.transaction.may_read_stale()
+            } else {
+                prepared.footprint() == Footprint::Reads
+            };
+            if may && let Some(snapshot) = self.coordinator.stale_snapshot(bound).await {
+                let opened = self.open_block(true);
+                self.transaction.read_stale(snapshot);
+                return opened;
+            }
+            false
+        })
     }
 
     /// The modes of the transaction, or those that the next one will have.
@@ -334,26 +343,28 @@ impl SessionState {
     }
 
     /// Writes a statement's rows.
-    pub async fn write(
-        &mut self,
+    pub fn write<'a>(
+        &'a mut self,
         version: CatalogVersion,
-        writes: &mut WriteSet,
+        writes: &'a mut WriteSet,
         wait: LockWait,
-    ) -> Result<Option<Refusal>, Report> {
-        self.keep_events(writes);
-        if let Some(transaction) = self.transaction.transaction(&self.coordinator).await? {
-            if let Some(log) = self.cursors.note_writes(writes) {
-                transaction.undo_with(log);
+    ) -> BoxFuture<'a, Result<Option<Refusal>, Report>> {
+        Box::pin(async move {
+            self.keep_events(writes);
+            if let Some(transaction) = self.transaction.transaction(&self.coordinator).await? {
+                if let Some(log) = self.cursors.note_writes(writes) {
+                    transaction.undo_with(log);
+                }
+                return transaction.write(version, writes, wait).await;
             }
-            return transaction.write(version, writes, wait).await;
-        }
-        self.locks.require_held()?;
-        match commit_statement(&self.coordinator, version, writes, wait).await? {
-            Committed::At(at) => {
-                self.last_commit = self.last_commit.max(at);
-                Ok(None)
+            self.locks.require_held()?;
+            match commit_statement(&self.coordinator, version, writes, wait).await? {
+                Committed::At(at) => {
+                    self.last_commit = self.last_commit.max(at);
+                    Ok(None)
+                }
+                Committed::Refused(refusal) => Ok(Some(refusal)),
             }
-            Committed::Refused(refusal) => Ok(Some(refusal)),
-        }
+        })
     }
 }

@@ -7,6 +7,7 @@ use common::datum::Datum;
 use common::error::{Report, Severity};
 use common::sqlstate::SqlState;
 use compiler::bound::{BoundStatement, ExplainFormat};
+use futures::future::BoxFuture;
 use schema::settings::auto_explain::AutoExplain;
 use syntax::constants::may_have_secret;
 use telemetry::tally;
@@ -25,52 +26,55 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 const UNSENT_MAX: usize = 1_000;
 
 /// Runs a statement of a session that has set `auto_explain.log_min_duration`.
-pub async fn execute(
-    session: &mut SessionState,
-    prepared: &Arc<Prepared>,
+pub fn execute<'a>(
+    session: &'a mut SessionState,
+    prepared: &'a Arc<Prepared>,
     parameters: Vec<Datum>,
     origin: Origin,
-) -> Result<StatementResult, Report> {
-    let (settings, clock) =
-        (*session.settings.auto_explain(), Arc::clone(&session.coordinator.clock));
-    let (began, counts) = (clock.monotonic(), RowCounts::begin());
-    let draw = xxhash_rust::xxh3::xxh3_64(&began.as_nanos().to_le_bytes()) as f64 / u64::MAX as f64;
-    let is_wanted = has_plan(&prepared.bound.statement)
-        && (settings.logs_nested || !session.calls.is_running())
-        && draw <= settings.sample_rate;
+) -> BoxFuture<'a, Result<StatementResult, Report>> {
+    Box::pin(async move {
+        let (settings, clock) =
+            (*session.settings.auto_explain(), Arc::clone(&session.coordinator.clock));
+        let (began, counts) = (clock.monotonic(), RowCounts::begin());
+        let draw =
+            xxhash_rust::xxh3::xxh3_64(&began.as_nanos().to_le_bytes()) as f64 / u64::MAX as f64;
+        let is_wanted = has_plan(&prepared.bound.statement)
+            && (settings.logs_nested || !session.calls.is_running())
+            && draw <= settings.sample_rate;
 
-    // The statement around this one, and `pg_stat_statements`, may want a plan too.
-    let observed = (is_wanted && settings.analyzes).then(ObservedPlan::default);
-    let outer_observed = std::mem::replace(&mut session.observed_plan, observed.clone());
-    let id = prepared.tally_id();
-    let outer = is_wanted
-        .then(|| tally::with(|tally| (tally.wants_plan_of.replace(id), tally.plan.take())));
-    let result = execute::execute(session, prepared, parameters, origin).await;
-    session.observed_plan = outer_observed;
-    let Some((outer_id, outer_plan)) = outer.flatten() else { return result };
-    let offered = tally::with(|tally| {
-        let own = tally.plan.take();
-        (tally.wants_plan_of, tally.plan) =
-            (outer_id, if outer_id == Some(id) { own.clone() } else { outer_plan });
-        own
-    });
+        // The statement around this one, and `pg_stat_statements`, may want a plan too.
+        let observed = (is_wanted && settings.analyzes).then(ObservedPlan::default);
+        let outer_observed = std::mem::replace(&mut session.observed_plan, observed.clone());
+        let id = prepared.tally_id();
+        let outer = is_wanted
+            .then(|| tally::with(|tally| (tally.wants_plan_of.replace(id), tally.plan.take())));
+        let result = execute::execute(session, prepared, parameters, origin).await;
+        session.observed_plan = outer_observed;
+        let Some((outer_id, outer_plan)) = outer.flatten() else { return result };
+        let offered = tally::with(|tally| {
+            let own = tally.plan.take();
+            (tally.wants_plan_of, tally.plan) =
+                (outer_id, if outer_id == Some(id) { own.clone() } else { outer_plan });
+            own
+        });
 
-    let entry = Entry {
-        settings,
-        prepared: Arc::clone(prepared),
-        sent: (origin == Origin::Client)
-            .then(|| Arc::clone(&session.connected.activity.lock().query)),
-        offered: offered.flatten(),
-        observed,
-        connected: Arc::clone(&session.connected),
-        notices: Arc::clone(&session.shared_notices),
-    };
-    Ok(counts.on_end(result?, move |counts| {
-        let took = clock.monotonic().saturating_sub(began);
-        if settings.min_duration.is_some_and(|least| took >= least) {
-            entry.log(took, counts);
-        }
-    }))
+        let entry = Entry {
+            settings,
+            prepared: Arc::clone(prepared),
+            sent: (origin == Origin::Client)
+                .then(|| Arc::clone(&session.connected.activity.lock().query)),
+            offered: offered.flatten(),
+            observed,
+            connected: Arc::clone(&session.connected),
+            notices: Arc::clone(&session.shared_notices),
+        };
+        Ok(counts.on_end(result?, move |counts| {
+            let took = clock.monotonic().saturating_sub(began);
+            if settings.min_duration.is_some_and(|least| took >= least) {
+                entry.log(took, counts);
+            }
+        }))
+    })
 }
 
 fn has_plan(statement: &BoundStatement) -> bool {

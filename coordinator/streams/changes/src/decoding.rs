@@ -10,6 +10,7 @@ use common::error::Report;
 use common::ids::CatalogVersion;
 use common::sqlstate::SqlState;
 use functions::context::SessionSettings;
+use futures::future::BoxFuture;
 use txn::coordinator::Coordinator;
 use types::system::object_names::{self, ObjectNames};
 
@@ -112,34 +113,37 @@ impl Decoding {
     }
 
     /// The same, with values of `regclass` and its relatives written as names.
-    pub async fn step_with(
-        &mut self,
-        names: NameSource<'_>,
-        messages: &mut Vec<Message>,
-    ) -> Result<Step, Report> {
-        let event = self.next_event().await.map_err(|error| match error.sqlstate {
-            SqlState::SNAPSHOT_TOO_OLD => lost(&self.held.slot().name),
-            _ => error,
-        })?;
-        let step = match &event {
-            None => return Ok(Step::CaughtUp),
-            Some(Event::Begin(commit)) => {
-                self.is_skipping = commit.lsn < self.start;
-                Step::Begun(commit.lsn)
+    pub fn step_with<'a>(
+        &'a mut self,
+        names: NameSource<'a>,
+        messages: &'a mut Vec<Message>,
+    ) -> BoxFuture<'a, Result<Step, Report>> {
+        Box::pin(async move {
+            let event = self.next_event().await.map_err(|error| match error.sqlstate {
+                SqlState::SNAPSHOT_TOO_OLD => lost(&self.held.slot().name),
+                _ => error,
+            })?;
+            let step = match &event {
+                None => return Ok(Step::CaughtUp),
+                Some(Event::Begin(commit)) => {
+                    self.is_skipping = commit.lsn < self.start;
+                    Step::Begun(commit.lsn)
+                }
+                Some(Event::Note(..)) => Step::Within,
+                Some(Event::End(commit)) => {
+                    self.sent = commit.end;
+                    Step::Ended
+                }
+            };
+            if let (Some(event), Some(plugin), false) = (event, &mut self.plugin, self.is_skipping)
+            {
+                let version = self.coordinator.cache.peek().version();
+                self.names.take_if(|(known, _)| *known != version);
+                let (_, names) = self.names.get_or_insert_with(|| (version, names()));
+                object_names::with(names.clone(), || plugin.take(event, &mut Output(messages)))?;
             }
-            Some(Event::Note(..)) => Step::Within,
-            Some(Event::End(commit)) => {
-                self.sent = commit.end;
-                Step::Ended
-            }
-        };
-        if let (Some(event), Some(plugin), false) = (event, &mut self.plugin, self.is_skipping) {
-            let version = self.coordinator.cache.peek().version();
-            self.names.take_if(|(known, _)| *known != version);
-            let (_, names) = self.names.get_or_insert_with(|| (version, names()));
-            object_names::with(names.clone(), || plugin.take(event, &mut Output(messages)))?;
-        }
-        Ok(step)
+            Ok(step)
+        })
     }
 
     async fn next_event(&mut self) -> Result<Option<Event>, Report> {

@@ -13,6 +13,7 @@ use catalog::state::streams::StreamChange;
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Oid, Timestamp};
 use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
 use futures::future::try_join_all;
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::stream_api::{StreamReply, StreamRequest};
@@ -134,35 +135,40 @@ async fn free_slot(coordinator: &Coordinator, name: &str, pid: i32) -> Result<Sl
 }
 
 /// Drops a user's slot. One that is held is refused, or waited for.
-pub async fn drop_slot(
-    coordinator: &Coordinator,
-    name: &str,
+pub fn drop_slot<'a>(
+    coordinator: &'a Coordinator,
+    name: &'a str,
     pid: i32,
     waits: bool,
-) -> Result<(), Report> {
-    loop {
-        let dropped = async {
-            propose(coordinator, StreamChange::Drop(free_slot(coordinator, name, pid).await?)).await
-        };
-        match dropped.await {
-            Err(error) if waits && error.sqlstate == SqlState::OBJECT_IN_USE => {
-                tokio::time::sleep(PAUSE).await
+) -> BoxFuture<'a, Result<(), Report>> {
+    Box::pin(async move {
+        loop {
+            let dropped = async {
+                propose(coordinator, StreamChange::Drop(free_slot(coordinator, name, pid).await?))
+                    .await
+            };
+            match dropped.await {
+                Err(error) if waits && error.sqlstate == SqlState::OBJECT_IN_USE => {
+                    tokio::time::sleep(PAUSE).await
+                }
+                dropped => return dropped,
             }
-            dropped => return dropped,
         }
-    }
+    })
 }
 
 /// The position of a timestamp that the oracle has passed, from an earlier one.
-pub async fn position_at(
+pub fn position_at(
     coordinator: &Coordinator,
     from: Position,
     at: Timestamp,
-) -> Result<Position, Report> {
-    let request = StreamRequest::Weigh { after: from.at, up_to: at };
-    let groups = members(coordinator).await?;
-    let weights = groups.into_iter().map(|group| weigh(coordinator, group, request.clone()));
-    Ok(Position { at, lsn: from.lsn + try_join_all(weights).await?.into_iter().sum::<u64>() })
+) -> BoxFuture<'_, Result<Position, Report>> {
+    Box::pin(async move {
+        let request = StreamRequest::Weigh { after: from.at, up_to: at };
+        let groups = members(coordinator).await?;
+        let weights = groups.into_iter().map(|group| weigh(coordinator, group, request.clone()));
+        Ok(Position { at, lsn: from.lsn + try_join_all(weights).await?.into_iter().sum::<u64>() })
+    })
 }
 
 /// Whether a user's slot keeps changes.
@@ -172,25 +178,28 @@ pub fn has_slots(coordinator: &Coordinator) -> bool {
 
 /// The LSN after all commits so far. Without a slot it is the sum of the ends of all logs, which
 /// grows faster. So it does not fall when the last slot goes.
-pub async fn current_lsn(coordinator: &Coordinator) -> Result<u64, Report> {
-    let mut attempts = 0..ATTEMPTS_MAX;
-    loop {
-        let state = coordinator.cache.current();
-        let of_users = state.live_slots().filter(|slot| slot.consumer.plugin().is_some());
-        let Some(newest) = of_users.map(|slot| slot.restart).max_by_key(|it| it.at) else {
-            let ends = state.live_groups().map(|group| log_end(coordinator, group.id));
-            return Ok(try_join_all(ends).await?.into_iter().sum());
-        };
-        match position_at(coordinator, newest, coordinator.timestamp().await?).await {
-            // The slots have moved on.
-            Err(error)
-                if error.sqlstate == SqlState::SNAPSHOT_TOO_OLD && attempts.next().is_some() =>
-            {
-                tokio::time::sleep(PAUSE).await
+pub fn current_lsn(coordinator: &Coordinator) -> BoxFuture<'_, Result<u64, Report>> {
+    Box::pin(async move {
+        let mut attempts = 0..ATTEMPTS_MAX;
+        loop {
+            let state = coordinator.cache.current();
+            let of_users = state.live_slots().filter(|slot| slot.consumer.plugin().is_some());
+            let Some(newest) = of_users.map(|slot| slot.restart).max_by_key(|it| it.at) else {
+                let ends = state.live_groups().map(|group| log_end(coordinator, group.id));
+                return Ok(try_join_all(ends).await?.into_iter().sum());
+            };
+            match position_at(coordinator, newest, coordinator.timestamp().await?).await {
+                // The slots have moved on.
+                Err(error)
+                    if error.sqlstate == SqlState::SNAPSHOT_TOO_OLD
+                        && attempts.next().is_some() =>
+                {
+                    tokio::time::sleep(PAUSE).await
+                }
+                position => return Ok(position?.lsn),
             }
-            position => return Ok(position?.lsn),
         }
-    }
+    })
 }
 
 /// The slots of users, each with the bytes that are kept for it if all groups answer in time.
@@ -234,36 +243,46 @@ async fn await_writers(coordinator: &Coordinator, version: CatalogVersion) -> Re
 
 impl Held {
     /// Creates a slot. It has exactly the commits after the snapshot.
-    pub async fn create(
+    pub fn create(
         coordinator: &Arc<Coordinator>,
         Wish { name, database, consumer, is_temporary }: Wish,
         pid: i32,
-    ) -> Result<(Self, Arc<Snapshot>), Report> {
-        coordinator.catch_up().await?;
-        let lsn =
-            if consumer.plugin().is_some() { current_lsn(coordinator).await?.max(1) } else { 0 };
-        let slot = Slot {
-            name: name.clone(),
-            database,
-            consumer,
-            created: CatalogVersion(0),
-            pid: Some(pid),
-            is_temporary,
-            is_ready: false,
-            is_lost: false,
-            restart: Position { at: Timestamp::MIN, lsn },
-            confirmed: lsn,
-        };
-        propose(coordinator, StreamChange::Create(slot)).await?;
-        let slot = coordinator.cache.current().slot(&name).map(|slot| Slot::clone(slot));
-        let slot = slot.filter(|slot| slot.pid == Some(pid)).ok_or_else(|| missing(&name))?;
-        let mut held = Self { coordinator: Arc::clone(coordinator), slot, is_released: false };
-        await_writers(coordinator, held.slot.created).await?;
-        let snapshot = coordinator.snapshots.keep(coordinator.timestamp().await?);
-        let restart = position_at(coordinator, held.slot.restart, snapshot.at()).await?;
-        held.update(Slot { is_ready: true, restart, confirmed: restart.lsn, ..held.slot.clone() })
+    ) -> BoxFuture<'_, Result<(Self, Arc<Snapshot>), Report>> {
+        Box::pin(async move {
+            coordinator.catch_up().await?;
+            let lsn = if consumer.plugin().is_some() {
+                current_lsn(coordinator).await?.max(1)
+            } else {
+                0
+            };
+            let slot = Slot {
+                name: name.clone(),
+                database,
+                consumer,
+                created: CatalogVersion(0),
+                pid: Some(pid),
+                is_temporary,
+                is_ready: false,
+                is_lost: false,
+                restart: Position { at: Timestamp::MIN, lsn },
+                confirmed: lsn,
+            };
+            propose(coordinator, StreamChange::Create(slot)).await?;
+            let slot = coordinator.cache.current().slot(&name).map(|slot| Slot::clone(slot));
+            let slot = slot.filter(|slot| slot.pid == Some(pid)).ok_or_else(|| missing(&name))?;
+            let mut held = Self { coordinator: Arc::clone(coordinator), slot, is_released: false };
+            await_writers(coordinator, held.slot.created).await?;
+            let snapshot = coordinator.snapshots.keep(coordinator.timestamp().await?);
+            let restart = position_at(coordinator, held.slot.restart, snapshot.at()).await?;
+            held.update(Slot {
+                is_ready: true,
+                restart,
+                confirmed: restart.lsn,
+                ..held.slot.clone()
+            })
             .await?;
-        Ok((held, snapshot))
+            Ok((held, snapshot))
+        })
     }
 
     /// Takes a user's slot for a session of a database.
@@ -364,26 +383,28 @@ pub fn end_session(coordinator: &Arc<Coordinator>, pid: i32) {
 }
 
 /// Frees the slots whose sessions were missing twice in a row, until `stop`.
-pub async fn sweep(coordinator: Arc<Coordinator>, stop: CancellationToken) {
-    let sweeping = async {
-        let mut missed = BTreeSet::new();
-        loop {
-            rpc::beat::beat(SWEEP_PAUSE).await;
-            let (state, before) = (coordinator.cache.current(), std::mem::take(&mut missed));
-            let held: Vec<_> = state.slots().filter(|slot| slot.pid.is_some()).collect();
-            if held.is_empty() || !coordinator.is_caretaker() {
-                continue;
-            }
-            let sessions = coordinator.all_sessions().await;
-            for slot in held {
-                if sessions.iter().all(|session| Some(session.pid) != slot.pid) {
-                    missed.insert(slot.pid);
-                    if before.contains(&slot.pid) {
-                        abandon(&coordinator, Slot::clone(slot)).await;
+pub fn sweep(coordinator: Arc<Coordinator>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let sweeping = async {
+            let mut missed = BTreeSet::new();
+            loop {
+                rpc::beat::beat(SWEEP_PAUSE).await;
+                let (state, before) = (coordinator.cache.current(), std::mem::take(&mut missed));
+                let held: Vec<_> = state.slots().filter(|slot| slot.pid.is_some()).collect();
+                if held.is_empty() || !coordinator.is_caretaker() {
+                    continue;
+                }
+                let sessions = coordinator.all_sessions().await;
+                for slot in held {
+                    if sessions.iter().all(|session| Some(session.pid) != slot.pid) {
+                        missed.insert(slot.pid);
+                        if before.contains(&slot.pid) {
+                            abandon(&coordinator, Slot::clone(slot)).await;
+                        }
                     }
                 }
             }
-        }
-    };
-    stop.run_until_cancelled(sweeping).await;
+        };
+        stop.run_until_cancelled(sweeping).await;
+    })
 }

@@ -4,6 +4,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use connector::error::{ConnectError, cause};
 use connector::{Connector, Replication};
+use futures::future::BoxFuture;
 use tokio_postgres::Client;
 
 /// Makes the text of values exact, and a policy an error where it would hide rows.
@@ -25,10 +26,12 @@ impl Publisher {
     }
 
     /// A session for SQL.
-    pub async fn session(&self) -> Result<Client, Report> {
-        let client = self.0.connect().await.map_err(unreachable)?;
-        client.batch_execute(SETTINGS).await.map_err(failed)?;
-        Ok(client)
+    pub fn session(&self) -> BoxFuture<'_, Result<Client, Report>> {
+        Box::pin(async move {
+            let client = self.0.connect().await.map_err(unreachable)?;
+            client.batch_execute(SETTINGS).await.map_err(failed)?;
+            Ok(client)
+        })
     }
 
     pub(crate) async fn replication(&self) -> Result<Replication, Report> {

@@ -7,6 +7,7 @@ use bytes::{Buf, BufMut, Bytes};
 use common::error::Report;
 use common::sqlstate::SqlState;
 use connector::Replication;
+use futures::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -42,40 +43,45 @@ pub struct Stream {
 
 impl Publisher {
     /// The transactions whose commits begin at a position or later.
-    pub async fn stream(
-        &self,
-        slot: &str,
-        publications: &[String],
+    pub fn stream<'a>(
+        &'a self,
+        slot: &'a str,
+        publications: &'a [String],
         from: Lsn,
-    ) -> Result<Stream, Report> {
-        let mut connection = self.replication().await?;
-        connection.query(&format!("SET wal_sender_timeout = '{SENDER_TIMEOUT_SECONDS}s'")).await?;
-        let system = connection.query("IDENTIFY_SYSTEM").await?.concat();
-        let end: Lsn = system.get(2).ok_or_else(malformed)?.parse()?;
-        if end < from {
-            let message =
-                format!("the publisher's log ends at {end}, but changes up to {from} were applied");
-            return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_hint(
-                    "It is another server, or has lost commits. Create the subscription again.",
-                ));
-        }
-        let names: Vec<String> = publications.iter().map(|name| quote_ident(name)).collect();
-        // Replication commands know no escape strings.
-        let names = names.join(",").replace('\'', "''");
-        let options = format!("proto_version '1', publication_names '{names}'");
-        connection
-            .start(&format!("START_REPLICATION SLOT \"{slot}\" LOGICAL {from} ({options})"))
-            .await?;
-        let ((sender, reads), (confirmed, reported)) =
-            (mpsc::channel(READS_MAX), watch::channel(from));
-        let reader = common::tasks::spawn("replication_stream", async move {
-            if let Err(error) = read_ahead(connection, &sender, reported).await {
-                drop(sender.send(Err(error)).await);
+    ) -> BoxFuture<'a, Result<Stream, Report>> {
+        Box::pin(async move {
+            let mut connection = self.replication().await?;
+            connection
+                .query(&format!("SET wal_sender_timeout = '{SENDER_TIMEOUT_SECONDS}s'"))
+                .await?;
+            let system = connection.query("IDENTIFY_SYSTEM").await?.concat();
+            let end: Lsn = system.get(2).ok_or_else(malformed)?.parse()?;
+            if end < from {
+                let message = format!(
+                    "the publisher's log ends at {end}, but changes up to {from} were applied"
+                );
+                return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint(
+                        "It is another server, or has lost commits. Create the subscription again.",
+                    ));
             }
-        });
-        let (read, _reader) = (Vec::new().into_iter(), AbortOnDropHandle::new(reader));
-        Ok(Stream { reads, read, confirmed, _reader })
+            let names: Vec<String> = publications.iter().map(|name| quote_ident(name)).collect();
+            // Replication commands know no escape strings.
+            let names = names.join(",").replace('\'', "''");
+            let options = format!("proto_version '1', publication_names '{names}'");
+            connection
+                .start(&format!("START_REPLICATION SLOT \"{slot}\" LOGICAL {from} ({options})"))
+                .await?;
+            let ((sender, reads), (confirmed, reported)) =
+                (mpsc::channel(READS_MAX), watch::channel(from));
+            let reader = common::tasks::spawn("replication_stream", async move {
+                if let Err(error) = read_ahead(connection, &sender, reported).await {
+                    drop(sender.send(Err(error)).await);
+                }
+            });
+            let (read, _reader) = (Vec::new().into_iter(), AbortOnDropHandle::new(reader));
+            Ok(Stream { reads, read, confirmed, _reader })
+        })
     }
 }
 

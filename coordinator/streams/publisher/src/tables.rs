@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use common::error::Report;
 use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
 use tokio_postgres::Client;
 use types::text::quoting::quote_ident;
 
@@ -55,34 +56,37 @@ impl PublishedTable {
 }
 
 /// The tables of these publications, by name. A row is published if any of them has it.
-pub async fn published_tables(
-    client: &Client,
-    publications: &[String],
-) -> Result<Vec<PublishedTable>, Report> {
-    let mut tables: BTreeMap<(String, String), PublishedTable> = BTreeMap::new();
-    for row in client.query(TABLES, &[&publications]).await.map_err(failed)? {
-        let mut table = PublishedTable {
-            schema: row.try_get(0).map_err(failed)?,
-            name: row.try_get(1).map_err(failed)?,
-            is_partitioned: row.try_get(2).map_err(failed)?,
-            filter: row.try_get(3).map_err(failed)?,
-            columns: row.try_get(4).map_err(failed)?,
-        };
-        let key = (table.schema.clone(), table.name.clone());
-        if let Some(other) = tables.remove(&key) {
-            if other.columns != table.columns {
-                let message = format!(
-                    "cannot use different column lists for table \"{}.{}\" in different \
+pub fn published_tables<'a>(
+    client: &'a Client,
+    publications: &'a [String],
+) -> BoxFuture<'a, Result<Vec<PublishedTable>, Report>> {
+    Box::pin(async move {
+        let mut tables: BTreeMap<(String, String), PublishedTable> = BTreeMap::new();
+        for row in client.query(TABLES, &[&publications]).await.map_err(failed)? {
+            let mut table = PublishedTable {
+                schema: row.try_get(0).map_err(failed)?,
+                name: row.try_get(1).map_err(failed)?,
+                is_partitioned: row.try_get(2).map_err(failed)?,
+                filter: row.try_get(3).map_err(failed)?,
+                columns: row.try_get(4).map_err(failed)?,
+            };
+            let key = (table.schema.clone(), table.name.clone());
+            if let Some(other) = tables.remove(&key) {
+                if other.columns != table.columns {
+                    let message = format!(
+                        "cannot use different column lists for table \"{}.{}\" in different \
                      publications",
-                    key.0, key.1
-                );
-                return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                        key.0, key.1
+                    );
+                    return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+                }
+                table.filter =
+                    table.filter.zip(other.filter).map(|(a, b)| format!("({a}) OR ({b})"));
             }
-            table.filter = table.filter.zip(other.filter).map(|(a, b)| format!("({a}) OR ({b})"));
+            tables.insert(key, table);
         }
-        tables.insert(key, table);
-    }
-    Ok(tables.into_values().collect())
+        Ok(tables.into_values().collect())
+    })
 }
 
 /// Those of the names that no publication has.

@@ -17,6 +17,7 @@ use executor::routine_calls::answering;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use executor::transaction_control::end_implicit;
+use futures::future::BoxFuture;
 use partition::range::KeyRange;
 use rpc::worker_api::Precondition;
 use schema::target_table::TargetTable;
@@ -83,31 +84,35 @@ impl Maintainer {
     }
 
     /// Whether a step is due. `state` is the newest one of the view's database.
-    pub async fn has_work(
-        &mut self,
-        coordinator: &Coordinator,
-        programs: &Programs,
-        state: &Arc<CatalogState>,
-    ) -> Result<bool, Report> {
-        let Some(program) = programs.of(state, self.view) else { return Ok(false) };
-        let fingerprint = program.sources.fingerprint;
-        if self
-            .failed
-            .is_some_and(|(failed, until, _)| failed == fingerprint && Instant::now() < until)
-        {
-            return Ok(false);
-        }
-        let Some(store) = &program.store else { return Ok(true) };
-        let progress = program.access(coordinator).progress(store).await?.map(|(it, _)| it);
-        let is_valid =
-            |it: &Progress| it.is_valid(&coordinator.cache.current(), self.view, fingerprint);
-        let Some(Progress { watermark, .. }) = progress.filter(is_valid) else { return Ok(true) };
-        self.advance_slot(coordinator, watermark).await?;
-        let from = Position { at: watermark, lsn: 0 };
-        match position_at(coordinator, from, coordinator.timestamp().await?).await {
-            Err(error) if error.sqlstate == SqlState::SNAPSHOT_TOO_OLD => Ok(true),
-            reached => Ok(reached?.lsn > 0),
-        }
+    pub fn has_work<'a>(
+        &'a mut self,
+        coordinator: &'a Coordinator,
+        programs: &'a Programs,
+        state: &'a Arc<CatalogState>,
+    ) -> BoxFuture<'a, Result<bool, Report>> {
+        Box::pin(async move {
+            let Some(program) = programs.of(state, self.view) else { return Ok(false) };
+            let fingerprint = program.sources.fingerprint;
+            if self
+                .failed
+                .is_some_and(|(failed, until, _)| failed == fingerprint && Instant::now() < until)
+            {
+                return Ok(false);
+            }
+            let Some(store) = &program.store else { return Ok(true) };
+            let progress = program.access(coordinator).progress(store).await?.map(|(it, _)| it);
+            let is_valid =
+                |it: &Progress| it.is_valid(&coordinator.cache.current(), self.view, fingerprint);
+            let Some(Progress { watermark, .. }) = progress.filter(is_valid) else {
+                return Ok(true);
+            };
+            self.advance_slot(coordinator, watermark).await?;
+            let from = Position { at: watermark, lsn: 0 };
+            match position_at(coordinator, from, coordinator.timestamp().await?).await {
+                Err(error) if error.sqlstate == SqlState::SNAPSHOT_TOO_OLD => Ok(true),
+                reached => Ok(reached?.lsn > 0),
+            }
+        })
     }
 
     async fn advance_slot(
@@ -130,35 +135,37 @@ impl Maintainer {
 
     /// Applies changes, or rebuilds the view, or notes why neither can be done. The session is
     /// in the view's database, which has the view's state.
-    pub async fn step(
-        &mut self,
-        programs: &Programs,
-        session: &mut SessionState,
-    ) -> Result<(), Report> {
-        let Some(program) = programs.of(&session.state(), self.view) else { return Ok(()) };
-        let Some(store) = &program.store else { return Ok(()) };
-        let mut step = Step { session, program: &program, store };
-        let followed = step.follow().await;
-        match step.end(followed).await {
-            Ok(true) => return Ok(()),
-            Err(error) if is_passing(&error) => return Err(error),
-            // The terms of a join may fail for rows that never were there together.
-            Err(error) => {
-                tracing::info!(view = program.sources.view.name, %error, "a view is rebuilt")
+    pub fn step<'a>(
+        &'a mut self,
+        programs: &'a Programs,
+        session: &'a mut SessionState,
+    ) -> BoxFuture<'a, Result<(), Report>> {
+        Box::pin(async move {
+            let Some(program) = programs.of(&session.state(), self.view) else { return Ok(()) };
+            let Some(store) = &program.store else { return Ok(()) };
+            let mut step = Step { session, program: &program, store };
+            let followed = step.follow().await;
+            match step.end(followed).await {
+                Ok(true) => return Ok(()),
+                Err(error) if is_passing(&error) => return Err(error),
+                // The terms of a join may fail for rows that never were there together.
+                Err(error) => {
+                    tracing::info!(view = program.sources.view.name, %error, "a view is rebuilt")
+                }
+                Ok(false) => {}
             }
-            Ok(false) => {}
-        }
-        let built = step.build().await;
-        let error = match step.end(built).await {
-            Err(error) if !is_passing(&error) => error,
-            built => return built.map(|_| self.failed = None),
-        };
-        let pause = self.failed.map_or(RETRY_MIN, |(.., last)| RETRY_MAX.min(2 * last));
-        let noted = step.note_failure(&error).await;
-        step.end(noted).await?;
-        self.failed = Some((program.sources.fingerprint, Instant::now() + pause, pause));
-        drop_slot(&step.session.coordinator, self.view).await?;
-        Err(error)
+            let built = step.build().await;
+            let error = match step.end(built).await {
+                Err(error) if !is_passing(&error) => error,
+                built => return built.map(|_| self.failed = None),
+            };
+            let pause = self.failed.map_or(RETRY_MIN, |(.., last)| RETRY_MAX.min(2 * last));
+            let noted = step.note_failure(&error).await;
+            step.end(noted).await?;
+            self.failed = Some((program.sources.fingerprint, Instant::now() + pause, pause));
+            drop_slot(&step.session.coordinator, self.view).await?;
+            Err(error)
+        })
     }
 }
 

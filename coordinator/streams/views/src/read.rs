@@ -14,6 +14,7 @@ use common::types::{Scalar, SqlType};
 use compiler::bound::BoundStatement;
 use executor::prepared::Prepared;
 use executor::session::SessionState;
+use futures::future::BoxFuture;
 use syntax::variables::{NamedValue, Names, Preference};
 use txn::snapshots::Snapshot;
 
@@ -72,41 +73,43 @@ pub fn applies(prepared: &Prepared) -> bool {
 }
 
 /// The statement to run, and the session to run it in. That must be in a block.
-pub async fn choose<'a>(
-    programs: &Programs,
-    session: &'a mut SessionState,
-    prepared: &Arc<Prepared>,
-    parameters: &[Datum],
-) -> Result<(Scoped<'a>, Arc<Prepared>), Report> {
-    let mut session = Scoped::new(session);
-    // A serializable transaction must note the rows that a view is made of.
-    if session.schema_changes.is_some() || session.transaction.reads().is_some() {
-        return Ok((session, Arc::clone(prepared)));
-    }
-    let snapshot = match session.transaction.snapshot() {
-        Some(kept) => Arc::clone(kept),
-        None => {
-            session.coordinator.snapshots.keep(session.coordinator.statement_timestamp().await?)
+pub fn choose<'a, 's: 'a>(
+    programs: &'a Programs,
+    session: &'s mut SessionState,
+    prepared: &'a Arc<Prepared>,
+    parameters: &'a [Datum],
+) -> BoxFuture<'a, Result<(Scoped<'s>, Arc<Prepared>), Report>> {
+    Box::pin(async move {
+        let mut session = Scoped::new(session);
+        // A serializable transaction must note the rows that a view is made of.
+        if session.schema_changes.is_some() || session.transaction.reads().is_some() {
+            return Ok((session, Arc::clone(prepared)));
         }
-    };
-    session.read_at(Arc::clone(&snapshot));
-    let mut chosen = Vec::new();
-    for view in &prepared.incremental_views {
-        let Some(program) = programs.of(prepared.view.state(), *view) else { continue };
-        match correction(&mut session, &program, &snapshot, (prepared, parameters)).await {
-            Ok(Some(correction)) => {
-                chosen.push((*view, give(&mut session, prepared, *view, correction)?))
+        let snapshot = match session.transaction.snapshot() {
+            Some(kept) => Arc::clone(kept),
+            None => {
+                session.coordinator.snapshots.keep(session.coordinator.statement_timestamp().await?)
             }
-            Ok(None) => {}
-            Err(error) if error.sqlstate == SqlState::QUERY_CANCELED => return Err(error),
-            Err(error) => tracing::debug!(%error, "a view is read by its defining query"),
+        };
+        session.read_at(Arc::clone(&snapshot));
+        let mut chosen = Vec::new();
+        for view in &prepared.incremental_views {
+            let Some(program) = programs.of(prepared.view.state(), *view) else { continue };
+            match correction(&mut session, &program, &snapshot, (prepared, parameters)).await {
+                Ok(Some(correction)) => {
+                    chosen.push((*view, give(&mut session, prepared, *view, correction)?))
+                }
+                Ok(None) => {}
+                Err(error) if error.sqlstate == SqlState::QUERY_CANCELED => return Err(error),
+                Err(error) => tracing::debug!(%error, "a view is read by its defining query"),
+            }
         }
-    }
-    if chosen.is_empty() {
-        return Ok((session, Arc::clone(prepared)));
-    }
-    let variant = variant(&session, prepared, &chosen)?;
-    Ok((session, Arc::new(variant)))
+        if chosen.is_empty() {
+            return Ok((session, Arc::clone(prepared)));
+        }
+        let variant = variant(&session, prepared, &chosen)?;
+        Ok((session, Arc::new(variant)))
+    })
 }
 
 /// The statement over the stored rows of some views, each with or without a correction.

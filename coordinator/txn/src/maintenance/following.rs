@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use catalog::state::changes::Change;
 use common::ids::{CatalogVersion, GroupId};
+use futures::future::BoxFuture;
 use rpc::beat::beat;
 use rpc::statistics::{Demand, StatisticsCall};
 use tokio_util::sync::CancellationToken;
@@ -47,33 +48,39 @@ impl Streaks {
 }
 
 /// Does that, if it is this coordinator's job, until `stop`.
-pub async fn follow_clients(coordinator: Arc<Coordinator>, stop: CancellationToken) {
-    let mut streaks = Streaks::default();
-    let following = async {
-        loop {
-            beat(LOOK).await;
-            let state = coordinator.cache.current();
-            let is_due = coordinator.is_caretaker() && state.regions().len() > 1;
-            let mut demand = Vec::new();
-            if is_due {
-                demand = coordinator.cluster_statistics(StatisticsCall::Demand).await.demand;
+pub fn follow_clients(
+    coordinator: Arc<Coordinator>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut streaks = Streaks::default();
+        let following = async {
+            loop {
+                beat(LOOK).await;
+                let state = coordinator.cache.current();
+                let is_due = coordinator.is_caretaker() && state.regions().len() > 1;
+                let mut demand = Vec::new();
+                if is_due {
+                    demand = coordinator.cluster_statistics(StatisticsCall::Demand).await.demand;
+                }
+                let is_news = |(id, region): &(GroupId, &str)| {
+                    let free = state.group(*id).filter(|group| group.placement.is_none());
+                    !region.is_empty()
+                        && free.is_some_and(|it| it.clients_in.as_deref() != Some(region))
+                };
+                let news = streaks.look(&demand).filter(is_news);
+                let changes: Vec<_> =
+                    news.map(|(id, region)| Change::FollowClients(id, region.to_owned())).collect();
+                if !changes.is_empty()
+                    && let Err(error) =
+                        coordinator.propose(CatalogVersion(u64::MAX), &changes).await
+                {
+                    tracing::debug!(%error, "leaders could not be sent to their clients");
+                }
             }
-            let is_news = |(id, region): &(GroupId, &str)| {
-                let free = state.group(*id).filter(|group| group.placement.is_none());
-                !region.is_empty()
-                    && free.is_some_and(|it| it.clients_in.as_deref() != Some(region))
-            };
-            let news = streaks.look(&demand).filter(is_news);
-            let changes: Vec<_> =
-                news.map(|(id, region)| Change::FollowClients(id, region.to_owned())).collect();
-            if !changes.is_empty()
-                && let Err(error) = coordinator.propose(CatalogVersion(u64::MAX), &changes).await
-            {
-                tracing::debug!(%error, "leaders could not be sent to their clients");
-            }
-        }
-    };
-    stop.run_until_cancelled(following).await;
+        };
+        stop.run_until_cancelled(following).await;
+    })
 }
 
 #[cfg(test)]

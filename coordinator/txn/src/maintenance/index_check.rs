@@ -12,6 +12,7 @@ use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
 use rpc::beat::beat;
 use rpc::maintenance_api::{IndexFault, MaintenanceReply, MaintenanceRequest, VerifyRequest};
 use tokio::time::Instant;
@@ -211,33 +212,45 @@ impl Coordinator {
 
 /// Checks all indexes every `partita.verify_interval`, if that is this coordinator's job, until
 /// `stop`.
-pub async fn check_indexes(coordinator: Arc<Coordinator>, stop: CancellationToken) {
-    let (mut since, mut longest) = (Instant::now(), FIRST_CHECK);
-    while stop.run_until_cancelled(beat(LOOK_PAUSE)).await.is_some() {
-        let interval = Duration::from_millis(
-            coordinator.cache.current().cluster_settings().verify_interval_ms,
-        );
-        if interval.is_zero()
-            || since.elapsed() < interval.min(longest)
-            || !coordinator.is_caretaker()
-        {
-            continue;
-        }
-        let state = coordinator.state();
-        let is_checked =
-            |index: &&Arc<Index>| state.table(index.table).is_some_and(|table| !table.is_mirror());
-        let indexes: Vec<Oid> = state.indexes().filter(is_checked).map(|index| index.oid).collect();
-        drop(state);
-        for index in indexes {
-            match stop.run_until_cancelled(coordinator.check_index(index, Pace::Background)).await {
-                Some(Ok(findings)) if !findings.faults.is_empty() => {
-                    tracing::error!(%index, "an index differs from its table")
-                }
-                Some(Err(error)) => tracing::info!(%index, %error, "an index could not be checked"),
-                Some(Ok(_)) => {}
-                None => return,
+pub fn check_indexes(
+    coordinator: Arc<Coordinator>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (mut since, mut longest) = (Instant::now(), FIRST_CHECK);
+        while stop.run_until_cancelled(beat(LOOK_PAUSE)).await.is_some() {
+            let interval = Duration::from_millis(
+                coordinator.cache.current().cluster_settings().verify_interval_ms,
+            );
+            if interval.is_zero()
+                || since.elapsed() < interval.min(longest)
+                || !coordinator.is_caretaker()
+            {
+                continue;
             }
+            let state = coordinator.state();
+            let is_checked = |index: &&Arc<Index>| {
+                state.table(index.table).is_some_and(|table| !table.is_mirror())
+            };
+            let indexes: Vec<Oid> =
+                state.indexes().filter(is_checked).map(|index| index.oid).collect();
+            drop(state);
+            for index in indexes {
+                match stop
+                    .run_until_cancelled(coordinator.check_index(index, Pace::Background))
+                    .await
+                {
+                    Some(Ok(findings)) if !findings.faults.is_empty() => {
+                        tracing::error!(%index, "an index differs from its table")
+                    }
+                    Some(Err(error)) => {
+                        tracing::info!(%index, %error, "an index could not be checked")
+                    }
+                    Some(Ok(_)) => {}
+                    None => return,
+                }
+            }
+            (since, longest) = (Instant::now(), Duration::MAX);
         }
-        (since, longest) = (Instant::now(), Duration::MAX);
-    }
+    })
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use catalog::objects::{PartitionMap, Partitioning};
 use common::ids::{PartitionId, RelationId};
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use partition::hot_keys::{self, HotKey, Sample};
 use rpc::host_api::{PeerCall, Rumour};
@@ -68,25 +69,27 @@ impl Load {
 
 impl Coordinator {
     /// Asks all groups at the same time.
-    pub async fn load(&self) -> Load {
-        let state = self.cache.current();
-        let calls = state.live_groups().map(|group| async move {
-            tokio::time::timeout(
-                ANSWER_WAIT,
-                self.leader(group.id).ok()?.maintenance(MaintenanceRequest::Load),
-            )
-            .await
-            .ok()?
-            .ok()
-        });
-        let mut load = Load::default();
-        for reply in join_all(calls).await {
-            let Some(MaintenanceReply::Load(samples)) = reply else { continue };
-            samples
-                .into_iter()
-                .for_each(|sample| load.0.entry(sample.relation).or_default().push(sample));
-        }
-        load
+    pub fn load(&self) -> BoxFuture<'_, Load> {
+        Box::pin(async move {
+            let state = self.cache.current();
+            let calls = state.live_groups().map(|group| async move {
+                tokio::time::timeout(
+                    ANSWER_WAIT,
+                    self.leader(group.id).ok()?.maintenance(MaintenanceRequest::Load),
+                )
+                .await
+                .ok()?
+                .ok()
+            });
+            let mut load = Load::default();
+            for reply in join_all(calls).await {
+                let Some(MaintenanceReply::Load(samples)) = reply else { continue };
+                samples
+                    .into_iter()
+                    .for_each(|sample| load.0.entry(sample.relation).or_default().push(sample));
+            }
+            load
+        })
     }
 
     /// What gossip says of the nodes, as this one or the first other that answers has heard it;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use catalog::state::CatalogState;
 use common::ids::Oid;
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::statistics::{Demand, StatementKey, StatementTotals, Statistics, StatisticsCall};
@@ -92,37 +93,41 @@ impl Coordinator {
     }
 
     /// Those of all coordinators that answer, added up.
-    pub async fn cluster_statistics(&self, call: StatisticsCall) -> Statistics {
-        if matches!(call, StatisticsCall::Uses | StatisticsCall::ResetUses(_)) {
-            self.take_scanned().await;
-        }
-        let (mut all, mut statements, mut uses) =
-            (Statistics::default(), HashMap::new(), HashMap::<_, Count>::new());
-        for part in self
-            .ask_others(|other| async move { other.statistics(call).await })
-            .await
-            .into_iter()
-            .chain([self.own_statistics(call)])
-        {
-            for (key, totals) in part.statements {
-                statements
-                    .entry(key)
-                    .and_modify(|known: &mut StatementTotals| known.add(&totals))
-                    .or_insert(totals);
+    pub fn cluster_statistics(&self, call: StatisticsCall) -> BoxFuture<'_, Statistics> {
+        Box::pin(async move {
+            if matches!(call, StatisticsCall::Uses | StatisticsCall::ResetUses(_)) {
+                self.take_scanned().await;
             }
-            part.uses.into_iter().for_each(|(used, count)| *uses.entry(used).or_default() += count);
-            all.throughput.extend(part.throughput);
-            all.load.extend(part.load);
-            all.analyses.extend(part.analyses);
-            all.samples.extend(part.samples);
-            all.demand.extend(part.demand);
-            all.failing_expiry.extend(part.failing_expiry);
-        }
-        Statistics {
-            statements: statements.into_iter().collect(),
-            uses: uses.into_iter().collect(),
-            ..all
-        }
+            let (mut all, mut statements, mut uses) =
+                (Statistics::default(), HashMap::new(), HashMap::<_, Count>::new());
+            for part in self
+                .ask_others(|other| async move { other.statistics(call).await })
+                .await
+                .into_iter()
+                .chain([self.own_statistics(call)])
+            {
+                for (key, totals) in part.statements {
+                    statements
+                        .entry(key)
+                        .and_modify(|known: &mut StatementTotals| known.add(&totals))
+                        .or_insert(totals);
+                }
+                part.uses
+                    .into_iter()
+                    .for_each(|(used, count)| *uses.entry(used).or_default() += count);
+                all.throughput.extend(part.throughput);
+                all.load.extend(part.load);
+                all.analyses.extend(part.analyses);
+                all.samples.extend(part.samples);
+                all.demand.extend(part.demand);
+                all.failing_expiry.extend(part.failing_expiry);
+            }
+            Statistics {
+                statements: statements.into_iter().collect(),
+                uses: uses.into_iter().collect(),
+                ..all
+            }
+        })
     }
 
     /// Adds the rows that scans have read at the groups, where they would not outlast a leader.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use catalog::objects::Partitioning;
 use catalog::state::CatalogState;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use partition::key::KeySchema;
 use rpc::maintenance_api::LoadSample;
@@ -27,53 +28,58 @@ const RELATIONS_MAX: usize = 16;
 const CELLS: f64 = 32.0;
 
 /// Adds an entry after each period, until `stop`.
-pub async fn keep(coordinator: Arc<Coordinator>, stop: CancellationToken) {
-    let Coordinator { counters, clock, .. } = &*coordinator;
-    let name: Arc<str> = coordinator.options.name.as_str().into();
-    let (mut last, mut version) = (
-        (Latencies::default(), 0, clock.monotonic()),
-        coordinator.cache.current().schema_version(),
-    );
-    let entries = async {
-        loop {
-            let now = clock.unix_micros();
-            // A sleep may end a moment early by this clock.
-            let at = (now + PERIOD_MICROS / 10) / PERIOD_MICROS * PERIOD_MICROS + PERIOD_MICROS;
-            tokio::time::sleep(Duration::from_micros((at - now).unsigned_abs())).await;
-            let mut next =
-                (Latencies::default(), counters.errors.load(Ordering::Relaxed), clock.monotonic());
-            counters.by_route().iter().for_each(|route| next.0.add(route));
-            let (period, errors, seconds) = (
-                next.0.since(&last.0),
-                next.1 - last.1,
-                next.2.saturating_sub(last.2).as_secs_f64(),
-            );
-            let (statements_per_s, errors_per_s) =
-                (period.count() as f64 / seconds, errors as f64 / seconds);
-            let (median, p99) = (period.quantile(0.5), period.quantile(0.99));
-            let entry = Throughput {
-                at,
-                coordinator: Arc::clone(&name),
-                statements_per_s,
-                errors_per_s,
-                median,
-                p99,
-            };
-            add(&counters.throughput, [entry], |entry| (at - entry.at).abs() >= KEPT_MICROS);
-            last = next;
-            let mut cells = Vec::new();
-            if coordinator.is_caretaker() {
-                let (load, ()) = tokio::join!(coordinator.load(), coordinator.take_scanned());
-                cells = busiest(&coordinator.cache.current(), &load, at);
+pub fn keep(coordinator: Arc<Coordinator>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let Coordinator { counters, clock, .. } = &*coordinator;
+        let name: Arc<str> = coordinator.options.name.as_str().into();
+        let (mut last, mut version) = (
+            (Latencies::default(), 0, clock.monotonic()),
+            coordinator.cache.current().schema_version(),
+        );
+        let entries = async {
+            loop {
+                let now = clock.unix_micros();
+                // A sleep may end a moment early by this clock.
+                let at = (now + PERIOD_MICROS / 10) / PERIOD_MICROS * PERIOD_MICROS + PERIOD_MICROS;
+                tokio::time::sleep(Duration::from_micros((at - now).unsigned_abs())).await;
+                let mut next = (
+                    Latencies::default(),
+                    counters.errors.load(Ordering::Relaxed),
+                    clock.monotonic(),
+                );
+                counters.by_route().iter().for_each(|route| next.0.add(route));
+                let (period, errors, seconds) = (
+                    next.0.since(&last.0),
+                    next.1 - last.1,
+                    next.2.saturating_sub(last.2).as_secs_f64(),
+                );
+                let (statements_per_s, errors_per_s) =
+                    (period.count() as f64 / seconds, errors as f64 / seconds);
+                let (median, p99) = (period.quantile(0.5), period.quantile(0.99));
+                let entry = Throughput {
+                    at,
+                    coordinator: Arc::clone(&name),
+                    statements_per_s,
+                    errors_per_s,
+                    median,
+                    p99,
+                };
+                add(&counters.throughput, [entry], |entry| (at - entry.at).abs() >= KEPT_MICROS);
+                last = next;
+                let mut cells = Vec::new();
+                if coordinator.is_caretaker() {
+                    let (load, ()) = tokio::join!(coordinator.load(), coordinator.take_scanned());
+                    cells = busiest(&coordinator.cache.current(), &load, at);
+                }
+                add(&counters.load, cells, |cell| (at - cell.at).abs() >= KEPT_MICROS);
+                let state = coordinator.cache.current();
+                if std::mem::replace(&mut version, state.schema_version()) != version {
+                    counters.retain_uses(|table| state.table(table).is_some());
+                }
             }
-            add(&counters.load, cells, |cell| (at - cell.at).abs() >= KEPT_MICROS);
-            let state = coordinator.cache.current();
-            if std::mem::replace(&mut version, state.schema_version()) != version {
-                counters.retain_uses(|table| state.table(table).is_some());
-            }
-        }
-    };
-    stop.run_until_cancelled(entries).await;
+        };
+        stop.run_until_cancelled(entries).await;
+    })
 }
 
 fn add<T>(

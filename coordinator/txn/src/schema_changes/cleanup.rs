@@ -7,6 +7,7 @@ use std::time::Duration;
 use catalog::state::pending::Step;
 use common::ids::{CatalogVersion, GroupId, Timestamp, TransactionId};
 use common::simulation::shrunk_time;
+use futures::future::BoxFuture;
 use rpc::beat::beat;
 use rpc::worker_api::{Outcome, PrepareOutcome};
 
@@ -21,45 +22,48 @@ const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// Ends, until `stop`, what coordinators have abandoned: changes of transactions of this
 /// coordinator's previous run, and prepared ones whose outcome nobody has reported. Temporary
 /// schemas of sessions that have ended go too.
-pub async fn tend_schema_changes(
+pub fn tend_schema_changes(
     coordinator: Arc<Coordinator>,
     stop: tokio_util::sync::CancellationToken,
-) {
-    let mut prepared_since: HashMap<TransactionId, Duration> = HashMap::new();
-    while stop.run_until_cancelled(beat(LOOK_PAUSE)).await.is_some() {
-        drop_abandoned(&coordinator).await;
-        let ids: Vec<TransactionId> =
-            coordinator.cache.current().pending_changes().map(|(id, _)| id).collect();
-        let now = coordinator.clock.monotonic();
-        prepared_since.retain(|id, _| ids.contains(id));
-        for id in ids {
-            if coordinator.schema_changes.lock().contains(&id) {
-                continue;
-            }
-            // Looked at again: a transaction that has ended since has made its changes, and what it
-            // had not prepared before must not be discarded now.
-            let raw = coordinator.cache.current();
-            let Some((_, pending)) = raw.pending_changes().find(|(known, _)| *known == id) else {
-                continue;
-            };
-            let decided = match &pending.prepared {
-                None if pending.node == coordinator.options.name => Some(Step::Discard),
-                None => None,
-                Some(_)
-                    if now.saturating_sub(*prepared_since.entry(id).or_insert(now))
-                        < shrunk_time("prepared schema change", 1, PREPARED_LIMIT) =>
-                {
-                    None
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut prepared_since: HashMap<TransactionId, Duration> = HashMap::new();
+        while stop.run_until_cancelled(beat(LOOK_PAUSE)).await.is_some() {
+            drop_abandoned(&coordinator).await;
+            let ids: Vec<TransactionId> =
+                coordinator.cache.current().pending_changes().map(|(id, _)| id).collect();
+            let now = coordinator.clock.monotonic();
+            prepared_since.retain(|id, _| ids.contains(id));
+            for id in ids {
+                if coordinator.schema_changes.lock().contains(&id) {
+                    continue;
                 }
-                Some(prepared) => outcome(&coordinator, id, &prepared.participants).await,
-            };
-            if let Some(step) = decided
-                && let Err(error) = conclude(&coordinator, id, step).await
-            {
-                tracing::warn!(%id, %error, "left schema changes could not be ended yet");
+                // Looked at again: a transaction that has ended since has made its changes, and
+                // what it had not prepared before must not be discarded now.
+                let raw = coordinator.cache.current();
+                let Some((_, pending)) = raw.pending_changes().find(|(known, _)| *known == id)
+                else {
+                    continue;
+                };
+                let decided = match &pending.prepared {
+                    None if pending.node == coordinator.options.name => Some(Step::Discard),
+                    None => None,
+                    Some(_)
+                        if now.saturating_sub(*prepared_since.entry(id).or_insert(now))
+                            < shrunk_time("prepared schema change", 1, PREPARED_LIMIT) =>
+                    {
+                        None
+                    }
+                    Some(prepared) => outcome(&coordinator, id, &prepared.participants).await,
+                };
+                if let Some(step) = decided
+                    && let Err(error) = conclude(&coordinator, id, step).await
+                {
+                    tracing::warn!(%id, %error, "left schema changes could not be ended yet");
+                }
             }
         }
-    }
+    })
 }
 
 /// What became of a prepared transaction, when its participants say so.

@@ -12,6 +12,7 @@ use common::ids::{Oid, RelationId, ShardId};
 use common::sqlstate::SqlState;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use futures::future::BoxFuture;
 use partition::key::KeySchema;
 use rpc::worker_api::LockMode;
 use schema::storage_parameters::{
@@ -28,17 +29,19 @@ use crate::table::mirror;
 
 /// Gives a table a layout, in a session that has no transaction. Nothing is copied if it has that
 /// layout already, or is gone.
-pub async fn rearrange(
-    session: &mut SessionState,
+pub fn rearrange<'a>(
+    session: &'a mut SessionState,
     oid: Oid,
-    to: &TableLayout,
-) -> Result<(), Report> {
-    let is_alone = session.open_block(true);
-    let done = match locked_in(session, oid, LockMode::ShareUpdateExclusive).await {
-        Ok(Some(table)) => Box::pin(rearrange_locked(session, &table, to)).await,
-        locked => locked.map(drop),
-    };
-    end_alone(session, is_alone, done.map(|()| StatementResult::Empty)).await.map(drop)
+    to: &'a TableLayout,
+) -> BoxFuture<'a, Result<(), Report>> {
+    Box::pin(async move {
+        let is_alone = session.open_block(true);
+        let done = match locked_in(session, oid, LockMode::ShareUpdateExclusive).await {
+            Ok(Some(table)) => Box::pin(rearrange_locked(session, &table, to)).await,
+            locked => locked.map(drop),
+        };
+        end_alone(session, is_alone, done.map(|()| StatementResult::Empty)).await.map(drop)
+    })
 }
 
 async fn rearrange_locked(

@@ -7,6 +7,7 @@ use common::sqlstate::SqlState;
 use executor::hosts::SaltChange;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use futures::future::BoxFuture;
 use partition::bounds::Bounds;
 use partition::salt::Salt;
 use rpc::worker_api::LockMode;
@@ -19,10 +20,15 @@ use crate::table::{mirror, repartition};
 const SALTS_MAX: usize = 64;
 
 /// Carries a change out, in a session that has no transaction.
-pub async fn change_salt(session: &mut SessionState, change: &SaltChange) -> Result<(), Report> {
-    let is_alone = session.open_block(true);
-    let done = change_locked(session, change).await.map(|()| StatementResult::Empty);
-    end_alone(session, is_alone, done).await.map(drop)
+pub fn change_salt<'a>(
+    session: &'a mut SessionState,
+    change: &'a SaltChange,
+) -> BoxFuture<'a, Result<(), Report>> {
+    Box::pin(async move {
+        let is_alone = session.open_block(true);
+        let done = change_locked(session, change).await.map(|()| StatementResult::Empty);
+        end_alone(session, is_alone, done).await.map(drop)
+    })
 }
 
 async fn change_locked(session: &mut SessionState, change: &SaltChange) -> Result<(), Report> {
