@@ -1,6 +1,7 @@
 //! Schema changes that overlap with each other, with reads, and with the loss of nodes.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod constraints;
 mod dependents;
 mod indexes;
 mod leases;

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// What [`Oid::reference`] begins with.
 pub const REFERENCE: char = '\u{1}';
+/// What a [`column_reference`] begins with.
+const COLUMN_REFERENCE: &str = "\u{3}#";
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident($inner:ty)) => {
@@ -39,6 +41,17 @@ impl Oid {
     pub fn of_reference(name: &str) -> Option<Self> {
         name.strip_prefix(REFERENCE)?.parse().ok().map(Self)
     }
+}
+
+/// How built-in statements name a column of a relation: by its attnum, which no change of the
+/// schema gives to another column. No user can write this identifier.
+pub fn column_reference(attnum: i16) -> String {
+    format!("{COLUMN_REFERENCE}{attnum}")
+}
+
+/// The attnum in a [`column_reference`].
+pub fn attnum_of_reference(name: &str) -> Option<i16> {
+    name.strip_prefix(COLUMN_REFERENCE)?.parse().ok()
 }
 
 id! {

@@ -62,6 +62,12 @@ pub(crate) async fn retrying<W: Routed>(
     }
 }
 
+/// The error that has a statement bound again, because the schema has changed under it.
+pub(crate) fn stale() -> Report {
+    let stale = Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "partition map is stale");
+    stale.with(|stale| stale.retryable = true)
+}
+
 /// Turns a stale map into 40001, for work that cannot be attempted again. A COMMIT that ran again
 /// would find no transaction, and report success.
 pub(crate) fn as_conflict(error: Report) -> Report {
@@ -113,9 +119,7 @@ pub(crate) async fn require_indexes(
     }
     let mut indexes = tables.iter().flat_map(|table| planned.indexes_of(table));
     if indexes.any(|index| newest.is_dropped_at(index.storage, at)) {
-        let stale =
-            Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "partition map is stale");
-        return Err(stale.with(|stale| stale.retryable = true));
+        return Err(stale());
     }
     Ok(())
 }

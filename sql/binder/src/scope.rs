@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use common::composites::RowType;
 use common::error::Report;
+use common::ids::attnum_of_reference;
 use common::sqlstate::SqlState;
 use syntax::ast;
 use tree::{ColumnRef, Expr, Item, Kind, Window};
@@ -99,9 +100,12 @@ impl Entry {
         Ok(only(found, name)?.map(|at| self.item.value(at)).or_else(|| self.unlisted(name)))
     }
 
-    /// A column that `*` leaves out.
+    /// A column that `*` leaves out, or one that a built-in statement names by its attnum.
     fn unlisted(&self, name: &str) -> Option<Expr> {
         let Item { id, columns, .. } = &*self.item;
+        if let Some(attnum) = attnum_of_reference(name).filter(|_| self.relation.is_some()) {
+            return columns.iter().position(|it| it.number == attnum).map(|at| self.item.value(at));
+        }
         if let Some(at) =
             (columns.len() - self.hidden..columns.len()).find(|at| columns[*at].name == name)
         {

@@ -21,6 +21,7 @@ use common::error::{Report, ShownKey, SqlError, Violation};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
+use futures::future::BoxFuture;
 use partition::hash::hash_of;
 use partition::key::{KeyColumn, KeySchema};
 use rpc::worker_api::LockMode;
@@ -187,19 +188,26 @@ pub(super) async fn check(
 }
 
 /// 23P01 if the rows of a table conflict under a new constraint, which is named by its index.
-pub async fn validate(session: &mut SessionState, table: Oid, index: Oid) -> Result<(), Report> {
-    let Some(target) = session.view().target_table(table, &session.expression_settings())? else {
-        return Ok(());
-    };
-    let Some(definition) = among(&target.table, Some(index)).next() else { return Ok(()) };
-    let constraint = Constraint::new(session, &target, definition)?;
-    constraint.refuse_empty(session, None).await?;
-    let Some((later, earlier)) = constraint.any_conflict(session).await? else { return Ok(()) };
-    Err(constraint.violation(
-        format!("could not create exclusion constraint \"{}\"", definition.name),
-        (earlier, later),
-        false,
-    ))
+pub fn validate(
+    session: &mut SessionState,
+    table: Oid,
+    index: Oid,
+) -> BoxFuture<'_, Result<(), Report>> {
+    Box::pin(async move {
+        let Some(target) = session.view().target_table(table, &session.expression_settings())?
+        else {
+            return Ok(());
+        };
+        let Some(definition) = among(&target.table, Some(index)).next() else { return Ok(()) };
+        let constraint = Constraint::new(session, &target, definition)?;
+        constraint.refuse_empty(session, None).await?;
+        let Some((later, earlier)) = constraint.any_conflict(session).await? else { return Ok(()) };
+        Err(constraint.violation(
+            format!("could not create exclusion constraint \"{}\"", definition.name),
+            (earlier, later),
+            false,
+        ))
+    })
 }
 
 /// Takes the lock that the writers of a row with these values take under an index's constraint.
@@ -274,7 +282,7 @@ impl<'a> Constraint<'a> {
         };
         let elements = index.columns.iter().zip(&definition.operators).map(element).collect();
         let filter = index.predicate.as_ref().map(|it| Expr::stored(&it.definition));
-        let source = Source::only(ObjectName::new([&target.schema_name, &table.name]));
+        let source = Source::only(ObjectName::of_oid(table.oid));
         let rows = Select { filter, ..Select::default() }.reading(source);
         Ok(Self {
             target,

@@ -1,6 +1,7 @@
 //! SET lists, and the columns and parts of columns that take values.
 
 use common::composites::Attribute;
+use common::ids::attnum_of_reference;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use functions::resolve;
@@ -111,7 +112,9 @@ impl Binder<'_> {
         env: &Environment<'_>,
     ) -> Result<Destination<'r>> {
         let Ident { name, span } = &written.name;
-        let Some(column) = info.columns.iter().find(|column| column.name == *name) else {
+        let attnum = attnum_of_reference(name);
+        let mut columns = info.columns.iter();
+        let Some(column) = columns.find(|it| it.name == *name || Some(it.attnum) == attnum) else {
             let message = format!("column \"{name}\" of relation \"{}\" does not exist", info.name);
             return Err(BindError::new(SqlState::UNDEFINED_COLUMN, message).at(*span));
         };

@@ -14,6 +14,7 @@ use catalog::objects::{ReferentialAction, Table};
 use catalog::state::CatalogState;
 use common::datum::{Datum, are_identical};
 use common::error::{Report, SqlError};
+use common::ids::column_reference;
 use compiler::accesses::Accesses;
 use rpc::worker_api::{FoundRow, LockMode};
 use schema::counterparts::Counterparts;
@@ -33,6 +34,7 @@ use crate::execute::execute_inside_with;
 use crate::locks::lock_rows::lock_rows;
 use crate::routine_calls::with_calls;
 use crate::session::{SessionState, definer};
+use crate::stale_map::stale;
 use crate::triggers::{self, Event, Round};
 use crate::write::found_rows::HeldRow;
 use crate::write::row_checks::RowChecks;
@@ -90,7 +92,7 @@ pub(super) async fn carry_out(
             tables.push((Arc::clone(key), assigned));
         }
         if has_rules {
-            return Box::pin(change_through_rules(session, (&declaring, &tables), gone)).await;
+            return Box::pin(change_through_rules(session, (&targets, &tables), gone)).await;
         }
         let event = if deletes { Event::Delete } else { Event::Update };
         triggers::before_action(session, rounds, &declaring, event).await?;
@@ -134,21 +136,28 @@ fn has_rules(session: &SessionState, table: &Table, deletes: bool) -> bool {
 /// keys that were referenced.
 async fn change_through_rules(
     session: &mut SessionState,
-    (declaring, tables): (&TargetTable, &[Referencing]),
+    (targets, tables): (&TargetTree, &[Referencing]),
     gone: &[RemovedParent],
 ) -> Result<HashSet<Bytes>, Report> {
     let Some((key, assigned)) = tables.first() else { return Ok(HashSet::new()) };
-    let referenced = locked_children(session, tables, gone).await?.into_keys().collect();
+    let (declaring, holder) = (&targets.root().table, &targets.member(key.child)?.target.table);
+    // A partition has the columns of its table under the same names, but maybe other attnums.
+    let attnum = |(position, _): &(usize, String)| {
+        declaring.column_named(&holder.columns[*position].name).map(|column| column.attnum)
+    };
+    let attnums: Option<Vec<i16>> = key.child_columns.iter().map(attnum).collect();
+    let attnums = attnums.ok_or_else(stale)?;
+    let names: Vec<String> = attnums.iter().copied().map(column_reference).collect();
+    let referenced = locked_children(session, (targets, tables), gone).await?.into_keys().collect();
     for parent in gone {
-        let Some((filter, mut parameters)) = children::condition(&session.state(), key, &[parent])?
-        else {
-            continue;
-        };
-        let name = ObjectName::new([&declaring.schema_name, &declaring.table.name]);
-        let table = RelationName { name, is_only: !declaring.table.is_declaratively_partitioned() };
+        let found = children::condition(&session.state(), key, &attnums, &[parent])?;
+        let Some((filter, mut parameters)) = found else { continue };
+        let name = ObjectName::of_oid(declaring.oid);
+        let table = RelationName { name, is_only: !declaring.is_declaratively_partitioned() };
         let mut statement = ParsedStatement::built(match assigned {
             Some(assigned) => {
-                Query::update(table, assigned.written(key, parent, &mut parameters)?, filter)
+                let values = assigned.written(key, &names, parent, &mut parameters)?;
+                Query::update(table, values, filter)
             }
             None => Query::delete(table, Some(filter)),
         });
@@ -230,13 +239,14 @@ async fn change_children(
     watch: Option<&RowWatch>,
 ) -> Result<HashSet<Bytes>, Report> {
     let (mut unsent, mut unchanged) = (Unsent::new(session, targets), HashSet::new());
-    let mut found = locked_children(session, tables, gone).await?;
+    let mut found = locked_children(session, (targets, tables), gone).await?;
     let mut is_outdated = false;
     for parent in gone {
         is_outdated |= watch.is_some_and(RowWatch::reset);
         if is_outdated {
             unsent.send(session).await?;
-            found = locked_children(session, tables, std::slice::from_ref(parent)).await?;
+            let own = std::slice::from_ref(parent);
+            found = locked_children(session, (targets, tables), own).await?;
         }
         for (at, row_key, row) in found.remove(&parent.canonical).unwrap_or_default() {
             let (key, assigned) = &tables[at];
@@ -268,18 +278,18 @@ async fn change_children(
     Ok(unchanged)
 }
 
-/// Finds and locks the referencing rows.
+/// Finds the referencing rows, and locks them in `targets`, by which they are decoded.
 async fn locked_children(
     session: &mut SessionState,
-    tables: &[Referencing],
+    (targets, tables): (&TargetTree, &[Referencing]),
     gone: &[RemovedParent],
 ) -> Result<LockedChildren, Report> {
     let mut by_parent = LockedChildren::new();
     'tables: for (at, (key, assigned)) in tables.iter().enumerate() {
-        let target = children::child_table(session, key)?;
+        let target = &targets.member(key.child)?.target;
         for _ in 0..ATTEMPTS_MAX {
             let found = children::find(session, key, gone).await?;
-            let Some(locked) = lock(session, &target, &found, assigned.as_ref()).await? else {
+            let Some(locked) = lock(session, target, &found, assigned.as_ref()).await? else {
                 continue;
             };
             for (child, row) in found.into_iter().zip(locked) {
@@ -361,10 +371,12 @@ impl Assigned {
         columns.map(|column| column.attnum).collect()
     }
 
-    /// The assignments of an UPDATE. It adds the parameters that they need.
+    /// The assignments of an UPDATE that has these `names` for the key's columns. It adds the
+    /// parameters that they need.
     fn written<'k>(
         &self,
-        key: &'k CompiledKey,
+        key: &CompiledKey,
+        names: &'k [String],
         gone: &RemovedParent,
         parameters: &mut children::Parameters,
     ) -> Result<Vec<(&'k str, Expr)>, Report> {
@@ -379,7 +391,7 @@ impl Assigned {
                 (NewValue::New, Some(values)) => parameter(key.as_child(*at, &values[*at])?),
                 (NewValue::Null | NewValue::New, _) => parameter(Datum::Null),
             };
-            assignments.push((key.child_columns[*at].1.as_str(), value));
+            assignments.push((names[*at].as_str(), value));
         }
         Ok(assignments)
     }

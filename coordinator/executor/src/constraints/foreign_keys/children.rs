@@ -15,7 +15,7 @@ use catalog::state::CatalogState;
 use common::columns;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
-use common::ids::Timestamp;
+use common::ids::{Timestamp, column_reference};
 use common::types::{Scalar, SqlType};
 use compiler::bound::{BoundStatement, ROW_IDENTITY};
 use futures::StreamExt;
@@ -23,6 +23,7 @@ use rpc::worker_api::{LockMode, ReadAt};
 use schema::foreign_keys::{CompiledKey, Conversion, as_integer};
 use schema::isolation::concurrent_change;
 use schema::names::collation_name;
+use schema::schema_view::SchemaView;
 use schema::target_table::TargetTable;
 use syntax::ast::{Expr, ObjectName, Query, RelationName};
 use syntax::parse::ParsedStatement;
@@ -30,8 +31,10 @@ use syntax::parse::ParsedStatement;
 use super::ATTEMPTS_MAX;
 use super::parents::{self, ParentKey};
 use crate::locks::lock_rows::lock_rows;
+use crate::prepared::Prepared;
 use crate::read::select::{run_plan, statement_context};
 use crate::session::{SessionState, definer};
+use crate::stale_map::stale;
 
 /// Keys that are looked for together through an index.
 const KEYS_BY_INDEX: usize = 1_024;
@@ -57,12 +60,24 @@ pub(super) struct Child {
     pub parent: Bytes,
 }
 
+/// The referencing table as the session sees it now.
 pub(super) fn child_table(
     session: &SessionState,
     key: &CompiledKey,
 ) -> Result<Arc<TargetTable>, Report> {
-    let found = session.view().target_table(key.child, &session.expression_settings())?;
-    found.ok_or_else(|| Report::internal("a referencing table has gone"))
+    child_table_in(session, &session.view(), key)
+}
+
+/// The statement is bound again if the table, or one of the key's columns, has been dropped.
+fn child_table_in(
+    session: &SessionState,
+    view: &SchemaView,
+    key: &CompiledKey,
+) -> Result<Arc<TargetTable>, Report> {
+    let has_key = |target: &Arc<TargetTable>| {
+        key.child_columns.iter().all(|(position, _)| target.visible.contains(position))
+    };
+    view.target_table(key.child, &session.expression_settings())?.filter(has_key).ok_or_else(stale)
 }
 
 /// NO ACTION and RESTRICT: the first of the rows that is still referenced. With NO ACTION another
@@ -144,23 +159,19 @@ pub(super) async fn find(
     key: &CompiledKey,
     gone: &[RemovedParent],
 ) -> Result<Vec<Child>, Report> {
-    let target = child_table(session, key)?;
     let wanted: HashSet<&Bytes> = gone.iter().map(|gone| &gone.canonical).collect();
-    let context = newest(session).await?;
-    let at_once = if has_access(session, &target, key) { KEYS_BY_INDEX } else { KEYS_BY_SCAN };
+    let is_indexed = has_access(session, &*child_table(session, key)?, key);
+    let at_once = if is_indexed { KEYS_BY_INDEX } else { KEYS_BY_SCAN };
     let (mut children, memory) =
         (Vec::new(), batch::memory::Reservation::new("the referencing rows"));
     let mut in_order: Vec<&RemovedParent> = gone.iter().collect();
     in_order.sort_by(|a, b| a.canonical.cmp(&b.canonical));
     for chunk in in_order.chunks(at_once) {
-        let Some((query, parameters)) = search(&context.catalog, &target, key, chunk)? else {
-            continue;
-        };
-        let declared: Vec<_> = parameters.iter().map(|(ty, _)| Some(*ty)).collect();
-        let values: Vec<Datum> = parameters.into_iter().map(|(_, value)| value).collect();
-        // Whoever changes a row need not be allowed to read those that reference it.
-        let prepared =
-            definer::prepare_as_server(session, &ParsedStatement::built(query), declared)?;
+        let Some((prepared, values)) = search(session, key, chunk)? else { continue };
+        // Nothing locks the table yet, so its columns may change at any time. The plan and the
+        // reading of its rows must follow the state that the search is bound in.
+        let target = child_table_in(session, &prepared.view, key)?;
+        let context = newest(session, &prepared.view).await?;
         let BoundStatement::Delete(delete) = &prepared.bound.statement else {
             return Err(Report::internal("the search for referencing rows is another statement"));
         };
@@ -184,8 +195,11 @@ fn has_access(session: &SessionState, target: &TargetTable, key: &CompiledKey) -
 }
 
 /// The newest committed state, with what the transaction wrote, whatever snapshot it keeps.
-async fn newest(session: &SessionState) -> Result<Arc<StatementContext>, Report> {
-    let mut context = statement_context(session, &session.view()).await?;
+async fn newest(
+    session: &SessionState,
+    view: &Arc<SchemaView>,
+) -> Result<Arc<StatementContext>, Report> {
+    let mut context = statement_context(session, view).await?;
     let coordinator = &session.coordinator;
     let snapshot = coordinator.snapshots.keep(coordinator.timestamp().await?);
     let changed = Arc::make_mut(&mut context);
@@ -199,28 +213,38 @@ async fn newest(session: &SessionState) -> Result<Arc<StatementContext>, Report>
 
 pub(super) type Parameters = Vec<(SqlType, Datum)>;
 
-/// A statement whose source has the rows that reference these keys, and maybe more; `None` when no
-/// row can.
+/// A statement with the values of its parameters.
+type Search = (Arc<Prepared>, Vec<Datum>);
+
+/// A DELETE whose source has the rows that reference these keys, and maybe more; `None` when no row
+/// can.
 fn search(
-    state: &CatalogState,
-    target: &TargetTable,
+    session: &mut SessionState,
     key: &CompiledKey,
     gone: &[&RemovedParent],
-) -> Result<Option<(Query, Parameters)>, Report> {
-    let table = RelationName::only(ObjectName::new([&target.schema_name, &target.table.name]));
-    let found = condition(state, key, gone)?;
-    Ok(found.map(|(filter, parameters)| (Query::delete(table, Some(filter)), parameters)))
+) -> Result<Option<Search>, Report> {
+    let found = condition(&session.state(), key, &key.definition.columns, gone)?;
+    let Some((filter, parameters)) = found else { return Ok(None) };
+    let query = Query::delete(RelationName::only(ObjectName::of_oid(key.child)), Some(filter));
+    let (declared, values) = parameters.into_iter().map(|(ty, value)| (Some(ty), value)).unzip();
+    // Whoever changes a row need not be allowed to read those that reference it.
+    match definer::prepare_as_server(session, &ParsedStatement::built(query), declared) {
+        Ok(prepared) => Ok(Some((prepared, values))),
+        Err(error) => child_table(session, key).and(Err(error)),
+    }
 }
 
-/// The condition of [`search`]. For a single key it is exact.
+/// The condition of [`search`], for a table in which the key's columns have these `attnums`. For a
+/// single key it is exact.
 pub(super) fn condition(
     state: &CatalogState,
     key: &CompiledKey,
+    attnums: &[i16],
     gone: &[&RemovedParent],
 ) -> Result<Option<(Expr, Parameters)>, Report> {
     let mut parameters = Parameters::new();
     let mut conditions = Vec::new();
-    for (at, (_, name)) in key.child_columns.iter().enumerate() {
+    for (at, attnum) in attnums.iter().enumerate() {
         let (child, parent) = (key.child_types[at], key.parent_types[at]);
         let mut values: Vec<Datum> = match &key.conversions[at] {
             Conversion::Same | Conversion::Cast(_) => {
@@ -238,7 +262,7 @@ pub(super) fn condition(
         }
         values.sort_by(Datum::sql_cmp);
         values.dedup_by(|a, b| a.sql_cmp(b) == std::cmp::Ordering::Equal);
-        let (name, next) = (Expr::column([name]), parameters.len() + 1);
+        let (name, next) = (Expr::column([column_reference(*attnum)]), parameters.len() + 1);
         if let Some((first, last)) = dense_run(&values) {
             conditions.push(name.clone().by_built_in(">=", Expr::parameter(next)));
             conditions.push(name.by_built_in("<=", Expr::parameter(next + 1)));

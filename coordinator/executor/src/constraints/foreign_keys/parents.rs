@@ -13,6 +13,7 @@ use bytes::Bytes;
 use catalog::objects::{Index, IndexScope};
 use common::datum::Datum;
 use common::error::{Report, SqlError};
+use common::ids::column_reference;
 use common::ids::{GroupId, Oid, PartitionId, RelationId, Timestamp};
 use common::types::Scalar;
 use futures::future::try_join_all;
@@ -286,8 +287,8 @@ async fn any_references(
     values: &[Datum],
 ) -> Result<bool, Report> {
     let (mut conditions, mut parameters) = (Vec::new(), Vec::new());
-    for (((_, name), ty), value) in key.child_columns.iter().zip(&key.child_types).zip(values) {
-        let column = Expr::column([name]);
+    for ((attnum, ty), value) in key.definition.columns.iter().zip(&key.child_types).zip(values) {
+        let column = Expr::column([column_reference(*attnum)]);
         if value.is_null() {
             conditions.push(column.is(Test::Null));
         } else {

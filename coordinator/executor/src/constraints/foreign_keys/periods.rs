@@ -7,7 +7,9 @@
 use catalog::objects::{ForeignKey, Table};
 use common::datum::Datum;
 use common::error::Report;
+use common::ids::column_reference;
 use common::types::{Scalar, SqlType};
+use futures::future::BoxFuture;
 use rpc::worker_api::LockMode;
 use schema::foreign_keys::CompiledKey;
 use syntax::ast::{Expr, Kind, ObjectName, Query, Select, Source, Test};
@@ -39,7 +41,7 @@ pub(super) async fn refuse_removal(
     key: &CompiledKey,
     rows: &[RemovedParent],
 ) -> Result<Option<(usize, Report)>, Report> {
-    let own = columns("fk", &key.child_columns);
+    let own = columns("fk", &key.definition.columns);
     let parameters: Vec<Expr> = (1..=own.len()).map(Expr::parameter).collect();
     let [child, parent] =
         [key.child, key.definition.referenced].map(|it| Source::only(ObjectName::of_oid(it)));
@@ -58,20 +60,28 @@ pub(super) async fn refuse_removal(
 }
 
 /// 23503 if a row of the referencing table is not covered.
-pub async fn validate(
-    session: &mut SessionState,
-    child: &Table,
-    key: &ForeignKey,
+pub fn validate<'a>(
+    session: &'a mut SessionState,
+    child: &'a Table,
+    key: &'a ForeignKey,
     sources: (Source, Source),
-) -> Result<(), Report> {
-    let key = CompiledKey::new(&session.state(), child, key, &session.expression_settings())?;
-    let given =
-        columns("fk", &key.child_columns).into_iter().map(|column| column.is_not(Test::Null));
-    let has_key = if key.definition.is_full { Expr::any(given) } else { Expr::all(given) };
-    let rows =
-        rows_in_newest(session, uncovered(&key, sources, has_key), Vec::new(), &key.child_types)
-            .await?;
-    rows.first().map_or(Ok(()), |values| Err(key.not_present(values, session.settings.format())))
+) -> BoxFuture<'a, Result<(), Report>> {
+    Box::pin(async move {
+        let key = CompiledKey::new(&session.state(), child, key, &session.expression_settings())?;
+        let given = columns("fk", &key.definition.columns)
+            .into_iter()
+            .map(|column| column.is_not(Test::Null));
+        let has_key = if key.definition.is_full { Expr::any(given) } else { Expr::all(given) };
+        let rows = rows_in_newest(
+            session,
+            uncovered(&key, sources, has_key),
+            Vec::new(),
+            &key.child_types,
+        )
+        .await?;
+        rows.first()
+            .map_or(Ok(()), |values| Err(key.not_present(values, session.settings.format())))
+    })
 }
 
 /// Locks the referenced values, which are in the order of the foreign key.
@@ -95,8 +105,8 @@ fn typed(types: &[SqlType], values: Vec<Datum>) -> Vec<(SqlType, Datum)> {
     types.iter().map(|ty| ty.without_alias()).zip(values).collect()
 }
 
-fn columns(table: &str, named: &[(usize, String)]) -> Vec<Expr> {
-    named.iter().map(|(_, name)| Expr::column([table, name])).collect()
+fn columns(table: &str, attnums: &[i16]) -> Vec<Expr> {
+    attnums.iter().map(|attnum| Expr::column([table, &column_reference(*attnum)])).collect()
 }
 
 /// Whether the values are equal and the ranges, which come last, overlap.
@@ -109,7 +119,7 @@ fn meets(one: &[Expr], other: &[Expr]) -> Expr {
 
 /// Whether the referenced rows cover these values. They never cover an empty range.
 fn covers(key: &CompiledKey, parent: Source, values: &[Expr]) -> Expr {
-    let own = columns("pk", &key.parent_columns);
+    let own = columns("pk", &key.definition.referenced_columns);
     let ranges =
         Select::of([Expr::call("range_agg", own.last().cloned())]).reading(parent.named("pk"));
     let union = Expr::from(Kind::Subquery(Box::new(ranges.filtered(meets(&own, values)).into())));
@@ -119,7 +129,7 @@ fn covers(key: &CompiledKey, parent: Source, values: &[Expr]) -> Expr {
 
 /// The values of one referencing row that fulfils a condition and is not covered.
 fn uncovered(key: &CompiledKey, (child, parent): (Source, Source), condition: Expr) -> Query {
-    let own = columns("fk", &key.child_columns);
+    let own = columns("fk", &key.definition.columns);
     let rows = Select::of(own.clone()).reading(child.named("fk"));
     Query::from(rows.filtered(Expr::all([condition, !covers(key, parent, &own)]))).limited(1)
 }
