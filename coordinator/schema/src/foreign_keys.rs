@@ -165,15 +165,10 @@ impl CompiledKey {
         })
     }
 
-    /// The referenced columns in the referenced table or a partition of it.
+    /// The referenced columns in the referenced table or a partition of it. That table must be of
+    /// the state for which the key was compiled.
     pub fn referenced_in(&self, table: &Table) -> Result<Vec<i16>, Report> {
-        let attnums = self
-            .parent_columns
-            .iter()
-            .map(|(_, name)| table.column_named(name).map(|column| column.attnum));
-        attnums
-            .collect::<Option<_>>()
-            .ok_or_else(|| Report::internal("a partition lacks a referenced column"))
+        attnums_in_partition(table, self.parent_columns.iter().map(|(_, name)| name))
     }
 
     /// The referencing values of a stored row.
@@ -273,6 +268,16 @@ impl CompiledKey {
         report.constraint = Some(name.clone());
         report
     }
+}
+
+/// The attnums that a partition has for columns of its table, which it shares by name.
+pub fn attnums_in_partition<'a>(
+    partition: &Table,
+    names: impl IntoIterator<Item = &'a String>,
+) -> Result<Vec<i16>, Report> {
+    let attnum = |name: &String| partition.column_named(name).map(|column| column.attnum);
+    let attnums: Option<_> = names.into_iter().map(attnum).collect();
+    attnums.ok_or_else(|| Report::internal("a partition lacks a column of its table"))
 }
 
 /// Positions in the stored row, with names.

@@ -12,7 +12,7 @@ use futures::future::try_join_all;
 use futures::{FutureExt, TryStreamExt};
 use parking_lot::Mutex;
 use publisher::{Lsn, PublishedTable, Publisher, failed, published_tables};
-use syntax::ast::Query;
+use syntax::ast::{ObjectName, Query};
 use tokio_postgres::Client;
 use tokio_util::sync::CancellationToken;
 
@@ -140,7 +140,7 @@ async fn copy_in_turn(
 
 async fn copy_table(local: &mut Local, source: &Client, at: Lsn, due: &Due) -> Result<u64, Report> {
     local.begin_entry(due.entry, at).await?;
-    let name = local.name_of(&due.local);
+    let name = ObjectName::of_oid(due.local.oid);
     let columns = &due.published.columns;
     let rows = source.copy_out(&due.published.copy_statement()).await.map_err(failed)?;
     let (mut rows, mut chunk, mut count) = (std::pin::pin!(rows), Vec::new(), 0);

@@ -148,7 +148,7 @@ impl Target {
             table.visible_columns().filter(is_stored).map(|it| it.name.clone()).collect();
         Ok(Self {
             name: name.to_string(),
-            only: RelationName { name, is_only: !is_partitioned },
+            only: RelationName { name: ObjectName::of_oid(table.oid), is_only: !is_partitioned },
             is_unique: unique.is_some(),
             key: unique.unwrap_or_else(|| identity.iter().map(|(_, at)| *at).collect()),
             is_complete: stored.len() == written,

@@ -93,6 +93,32 @@ fn every_kind_of_table_and_change_arrives() {
 }
 
 #[test]
+fn changes_reach_a_table_that_is_renamed_while_they_wait() {
+    let mut pair = Pair::new(
+        "CREATE TABLE gate (id int PRIMARY KEY, v int); CREATE TABLE t (id int PRIMARY KEY)",
+    );
+    run(&mut pair.source, "INSERT INTO gate VALUES (1, 0); INSERT INTO t VALUES (0)");
+    run(
+        &mut pair.target,
+        "CREATE TABLE other (LIKE t INCLUDING ALL); INSERT INTO other VALUES (0)",
+    );
+    pair.subscribe("p");
+    pair.assert_equal(&["gate", "t"]);
+    let mut holder = Client::connect(pair.partita.address()).unwrap();
+    run(&mut holder, "BEGIN; SELECT FROM gate FOR UPDATE");
+    run(
+        &mut pair.source,
+        "UPDATE gate SET v = 1; DELETE FROM t; INSERT INTO t SELECT generate_series(1, 500)",
+    );
+    await_rows(&mut pair.target, "SELECT count(*) FROM pg_locks WHERE NOT granted", "1");
+    run(&mut pair.target, "ALTER TABLE t RENAME TO renamed; ALTER TABLE other RENAME TO t");
+    run(&mut holder, "COMMIT");
+    pair.assert_equal(&["gate"]);
+    assert_eq!(run(&mut pair.target, "SELECT sum(id) FROM renamed WHERE id < 3"), "3");
+    assert_eq!(run(&mut pair.target, "TABLE t"), "0");
+}
+
+#[test]
 fn filters_local_columns_and_triggers_act_as_in_postgresql() {
     let mut pair = Pair::new(
         "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE u (LIKE t INCLUDING ALL)",

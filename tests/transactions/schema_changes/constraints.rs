@@ -159,18 +159,67 @@ fn a_period_key_follows_renamed_columns_on_one_process() {
 }
 
 #[test]
-fn a_key_that_is_dropped_meanwhile_demands_nothing_on_one_process() {
-    for action in ["no action", "cascade"] {
+fn a_check_follows_renamed_referenced_columns_on_one_process() {
+    let partitioned = "partition by list (a); create table part partition of parents default";
+    for partitioning in ["", partitioned] {
         let tables = format!(
-            "create table parents (g int primary key); insert into parents values (1); {GATE};
-             create table children (a int references parents on delete {action}, b int)"
+            "create table parents (a int, b int, primary key (a, b)) {partitioning};
+             insert into parents values (1, 2);
+             create table others (id int primary key); insert into others values (1);
+             create table children (other int references others, a int, b int,
+                 foreign key (a, b) references parents)"
         );
-        for change in ["drop table children", "alter table children drop column a"] {
+        for (values, expected) in [("2, 1", Err("23503".to_owned())), ("1, 2", Ok(()))] {
+            with_tables(&tables, |clients| {
+                let insert = format!("insert into children select 1, {values}");
+                let steps = ["select from others for update", &insert, &swap_columns("parents")];
+                assert_eq!(changed_while_waiting(clients, steps), expected, "{partitioning}");
+            });
+        }
+    }
+}
+
+#[test]
+fn an_action_fires_the_triggers_of_a_renamed_column_on_one_process() {
+    let tables = format!(
+        "create table parents (g int primary key); insert into parents values (1); {GATE};
+         create table children (a int references parents on delete set null, b int);
+         insert into children values (1, 1); create table fired (name text);
+         create function note() returns trigger language plpgsql
+             as 'begin insert into fired values (tg_name); return null; end';
+         create trigger first after update of a on children for each row execute function note();
+         create trigger second after update of b on children for each row execute function note()"
+    );
+    with_tables(&tables, |clients| {
+        let steps = [CLOSE_GATE, "delete from parents", &swap_columns("children")];
+        changed_while_waiting(clients, steps).unwrap();
+        let fired = clients[0].value("select string_agg(name, ' ') from fired").unwrap();
+        assert_eq!(fired.as_deref(), Some("first"));
+    });
+}
+
+#[test]
+fn a_key_that_is_dropped_meanwhile_demands_nothing_on_one_process() {
+    let period = "(a, period r) references parents (g, period r)";
+    for key in
+        ["(a) references parents (g)", "(a) references parents (g) on delete cascade", period]
+    {
+        let tables = format!(
+            "create extension btree_gist;
+             create table parents (g int unique, r int4range, primary key (g, r without overlaps));
+             insert into parents values (1, '[1,9)'); {GATE};
+             create table children (a int, r int4range, constraint k foreign key {key})"
+        );
+        for change in [
+            "drop table children; create table children as select 1",
+            "alter table children drop column a; insert into children values ('[2,3)')",
+            "alter table children drop constraint k; insert into children values (1, '[2,3)')",
+        ] {
             with_tables(&tables, |clients| {
                 let steps = [CLOSE_GATE, "delete from parents", change];
-                assert_eq!(changed_while_waiting(clients, steps), Ok(()), "{action}: {change}");
-                let left = "select count(*) from (table parents union all table gate) it";
-                assert_eq!(clients[0].value(left).unwrap().unwrap(), "0");
+                assert_eq!(changed_while_waiting(clients, steps), Ok(()), "{key}: {change}");
+                let left = "select concat((select count(*) from parents), count(*)) from children";
+                assert_eq!(clients[0].value(left).unwrap().unwrap(), "01", "{key}: {change}");
             });
         }
     }

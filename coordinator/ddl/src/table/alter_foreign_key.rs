@@ -12,7 +12,7 @@ use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{Oid, column_reference};
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use executor::constraints::foreign_keys::{periods, violation_of_existing};
@@ -20,7 +20,7 @@ use executor::inner_queries::{is_present, rows_of};
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
 use schema::counterparts::Counterparts;
-use schema::foreign_keys::is_cast;
+use schema::foreign_keys::{attnums_in_partition, is_cast};
 use schema::names::collation_name;
 use syntax::ast::{
     Expr, FromItem, Join, JoinCondition, JoinKind, ObjectName, Query, Select, Source, Test,
@@ -244,8 +244,9 @@ async fn find_key(
     let mut is_wanted = None;
     for (from, to) in key.columns.iter().zip(&key.referenced_columns) {
         let (Some(from), Some(to)) = (child.column(*from), parent.column(*to)) else { continue };
-        let mut value = Expr::column(["fk", &from.name]);
-        let other = Expr::column(["pk", &to.name]);
+        let mut value = Expr::column(["fk", &column_reference(from.attnum)]);
+        let referenced = attnums_in_partition(among, [&to.name])?;
+        let other = Expr::column(["pk", &column_reference(referenced[0])]);
         own.push(value.clone());
         not_null.push(presence(value.clone(), from.ty, true));
         is_wanted.get_or_insert_with(|| presence(other.clone(), to.ty, has_parent));

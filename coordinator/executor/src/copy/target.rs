@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use binder::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
+use binder::schema::{CatalogView, ColumnInfo, Generated, RelationInfo, RelationKind};
 use common::error::{Report, SqlError};
+use common::ids::Oid;
 use common::sqlstate::SqlState;
 use compiler::accesses::{AccessKind, Accesses};
 use schema::privileges;
@@ -26,8 +27,9 @@ impl CopyTable {
         is_from: bool,
     ) -> Result<Self, Report> {
         let view = session.view();
-        let relation = binder::find_relation(name, view.as_ref(), &session.expression_settings())
-            .map_err(|e| e.report())?;
+        let by_oid = name.single().and_then(|it| view.relation_of(Oid::of_reference(&it.name)?));
+        let by_name = || binder::find_relation(name, view.as_ref(), &session.expression_settings());
+        let relation = by_oid.map_or_else(by_name, Ok).map_err(|e| e.report())?;
         // COPY applies no rules, so only a trigger can take the rows of a view.
         let has_trigger = is_from
             && view.state().view(relation.oid).is_some_and(|view| {

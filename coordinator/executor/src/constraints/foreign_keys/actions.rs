@@ -18,7 +18,7 @@ use common::ids::column_reference;
 use compiler::accesses::Accesses;
 use rpc::worker_api::{FoundRow, LockMode};
 use schema::counterparts::Counterparts;
-use schema::foreign_keys::CompiledKey;
+use schema::foreign_keys::{CompiledKey, attnums_in_partition};
 use schema::isolation::concurrent_change;
 use schema::privileges::check_expression;
 use schema::target_table::TargetTable;
@@ -34,7 +34,6 @@ use crate::execute::execute_inside_with;
 use crate::locks::lock_rows::lock_rows;
 use crate::routine_calls::with_calls;
 use crate::session::{SessionState, definer};
-use crate::stale_map::stale;
 use crate::triggers::{self, Event, Round};
 use crate::write::found_rows::HeldRow;
 use crate::write::row_checks::RowChecks;
@@ -85,9 +84,11 @@ pub(super) async fn carry_out(
         let mut tables = Vec::with_capacity(keys.len());
         for key in &keys {
             let assigned = Assigned::new(session, key, *action, new.is_none())?;
-            for table in [&targets.member(key.child)?.target.table, &declaring.table] {
-                let attnums = assigned.as_ref().map(|assigned| assigned.attnums(key, table));
-                session.statement.assigned.insert(table.oid, attnums.unwrap_or_default());
+            for table in [&targets.member(key.child)?.target.table, &targets.root().table] {
+                let attnums = attnums_in(table, key, &targets)?;
+                let columns = assigned.iter().flat_map(|assigned| &assigned.columns);
+                let attnums = columns.map(|(at, ..)| attnums[*at]).collect();
+                session.statement.assigned.insert(table.oid, attnums);
             }
             tables.push((Arc::clone(key), assigned));
         }
@@ -140,13 +141,8 @@ async fn change_through_rules(
     gone: &[RemovedParent],
 ) -> Result<HashSet<Bytes>, Report> {
     let Some((key, assigned)) = tables.first() else { return Ok(HashSet::new()) };
-    let (declaring, holder) = (&targets.root().table, &targets.member(key.child)?.target.table);
-    // A partition has the columns of its table under the same names, but maybe other attnums.
-    let attnum = |(position, _): &(usize, String)| {
-        declaring.column_named(&holder.columns[*position].name).map(|column| column.attnum)
-    };
-    let attnums: Option<Vec<i16>> = key.child_columns.iter().map(attnum).collect();
-    let attnums = attnums.ok_or_else(stale)?;
+    let declaring = &targets.root().table;
+    let attnums = attnums_in(declaring, key, targets)?;
     let names: Vec<String> = attnums.iter().copied().map(column_reference).collect();
     let referenced = locked_children(session, (targets, tables), gone).await?.into_keys().collect();
     for parent in gone {
@@ -170,6 +166,13 @@ async fn change_through_rules(
         done?;
     }
     Ok(referenced)
+}
+
+/// The key's columns in one of the `targets`: its own table, or one of which that is a partition.
+/// They may have been renamed since the key was compiled.
+fn attnums_in(table: &Table, key: &CompiledKey, targets: &TargetTree) -> Result<Vec<i16>, Report> {
+    let own = &targets.member(key.child)?.target.table;
+    attnums_in_partition(table, key.child_columns.iter().map(|(at, _)| &own.columns[*at].name))
 }
 
 /// The key in each table that holds referencing rows. It has `name` in the declaring table.
@@ -361,14 +364,6 @@ impl Assigned {
             columns.push((at, visible, becomes));
         }
         Ok(Some(Self { columns }))
-    }
-
-    /// The columns in the referencing table, or in a table of which that is a partition.
-    fn attnums(&self, key: &CompiledKey, table: &Table) -> Vec<i16> {
-        let is_assigned =
-            |name: &str| self.columns.iter().any(|(at, ..)| key.child_columns[*at].1 == name);
-        let columns = table.visible_columns().filter(|column| is_assigned(&column.name));
-        columns.map(|column| column.attnum).collect()
     }
 
     /// The assignments of an UPDATE that has these `names` for the key's columns. It adds the

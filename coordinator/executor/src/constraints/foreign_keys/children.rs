@@ -68,14 +68,14 @@ pub(super) fn child_table(
     child_table_in(session, &session.view(), key)
 }
 
-/// The statement is bound again if the table, or one of the key's columns, has been dropped.
+/// The statement is bound again if the key has been dropped, by itself or with its table.
 fn child_table_in(
     session: &SessionState,
     view: &SchemaView,
     key: &CompiledKey,
 ) -> Result<Arc<TargetTable>, Report> {
     let has_key = |target: &Arc<TargetTable>| {
-        key.child_columns.iter().all(|(position, _)| target.visible.contains(position))
+        target.table.foreign_keys.iter().any(|it| it.oid == key.definition.oid && !it.not_enforced)
     };
     view.target_table(key.child, &session.expression_settings())?.filter(has_key).ok_or_else(stale)
 }
@@ -182,6 +182,8 @@ pub(super) async fn find(
             read(&batch, &target, key, &wanted, &mut children)?;
         }
     }
+    // If the key was dropped before the snapshot, these rows may have been written without it.
+    child_table(session, key)?;
     Ok(children)
 }
 

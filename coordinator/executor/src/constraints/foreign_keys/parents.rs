@@ -20,7 +20,7 @@ use futures::future::try_join_all;
 use rpc::worker_api::{
     FoundRow, GetRequest, LockMode, LockedRow, PartitionRef, ReadAt, Reading, WaitLimit,
 };
-use schema::foreign_keys::CompiledKey;
+use schema::foreign_keys::{CompiledKey, attnums_in_partition};
 use schema::isolation::concurrent_change;
 use schema::partition_routing::PartitionRouter;
 use schema::schema_view::SchemaView;
@@ -34,6 +34,7 @@ use crate::constraints::exclusion::rows_in_newest;
 use crate::locks::lock_rows::{lock_rows, try_lock_rows};
 use crate::point::is_lossless;
 use crate::session::SessionState;
+use crate::stale_map::stale;
 
 /// A referenced row that is wanted.
 #[derive(Clone)]
@@ -61,13 +62,16 @@ pub(super) async fn lock(
     }
     let (view, named) = (session.view(), key.definition.referenced);
     let whole = target_of(session, &view, named)?;
-    let names =
-        || -> Vec<String> { key.parent_columns.iter().map(|(_, name)| name.clone()).collect() };
-    let Some(router) = Some(&whole.table)
-        .filter(|whole| whole.is_declaratively_partitioned())
-        .and_then(|whole| PartitionRouter::new(view.state(), whole, &names()))
-    else {
-        return lock_in(session, key, &whole, wanted).await;
+    let referenced = &key.definition.referenced_columns;
+    if !whole.table.is_declaratively_partitioned() {
+        return lock_in(session, key, (&whole, referenced), wanted).await;
+    }
+    // The columns may have been renamed since the key was compiled.
+    let name = |attnum: &i16| whole.table.column(*attnum).map(|column| column.name.clone());
+    let names: Vec<String> =
+        referenced.iter().map(name).collect::<Option<_>>().ok_or_else(stale)?;
+    let Some(router) = PartitionRouter::new(view.state(), &whole.table, &names) else {
+        return lock_in(session, key, (&whole, referenced), wanted).await;
     };
     let mut by_partition: BTreeMap<Oid, Vec<usize>> = BTreeMap::new();
     for (at, wanted) in wanted.iter().enumerate() {
@@ -81,9 +85,10 @@ pub(super) async fn lock(
     for (partition, positions) in by_partition {
         let own: Vec<ParentKey> = positions.iter().map(|at| wanted[*at].clone()).collect();
         let target = target_of(session, &view, partition)?;
+        let attnums = attnums_in_partition(&target.table, &names)?;
         positions
             .into_iter()
-            .zip(lock_in(session, key, &target, &own).await?)
+            .zip(lock_in(session, key, (&target, &attnums), &own).await?)
             .for_each(|(at, found)| is_there[at] = found);
     }
     Ok(is_there)
@@ -94,20 +99,17 @@ fn target_of(
     view: &SchemaView,
     table: Oid,
 ) -> Result<Arc<TargetTable>, Report> {
-    session
-        .target_table(view, table)?
-        .ok_or_else(|| Report::internal("a referenced table has gone"))
+    session.target_table(view, table)?.ok_or_else(stale)
 }
 
-/// The same in a table that holds rows.
+/// The same in a table that holds rows, and has the `referenced` columns under these attnums.
 async fn lock_in(
     session: &mut SessionState,
     key: &CompiledKey,
-    target: &TargetTable,
+    (target, referenced): (&TargetTable, &[i16]),
     wanted: &[ParentKey],
 ) -> Result<Vec<bool>, Report> {
-    let referenced = key.referenced_in(&target.table)?;
-    let lookup = Lookup::new(key, target, &referenced)?;
+    let lookup = Lookup::new(key, target, referenced)?;
     let mut rows = if lookup.is_exact() {
         let key_of = |wanted| lookup.encoded(&target.table.partitioning.key, wanted);
         let keys: Vec<Bytes> = wanted.iter().map(key_of).collect::<Result<_, _>>()?;
@@ -116,7 +118,7 @@ async fn lock_in(
         }
         lock_those_there(session, target, keys).await?
     } else {
-        Box::pin(lock_matching(session, key, (&lookup, &referenced), wanted)).await?
+        Box::pin(lock_matching(session, key, (&lookup, referenced), wanted)).await?
     };
     if let Some(snapshot) = session.transaction.snapshot().map(|snapshot| snapshot.at()) {
         let is_partition = target.table.oid != key.definition.referenced;

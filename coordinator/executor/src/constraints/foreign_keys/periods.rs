@@ -14,9 +14,10 @@ use rpc::worker_api::LockMode;
 use schema::foreign_keys::CompiledKey;
 use syntax::ast::{Expr, Kind, ObjectName, Query, Select, Source, Test};
 
-use super::children::RemovedParent;
+use super::children::{RemovedParent, child_table};
 use crate::constraints::exclusion::{lock_equal, rows_in_newest};
 use crate::session::SessionState;
+use crate::stale_map::stale;
 
 /// Whether referencing values, none of them NULL, are covered. They stay so until the commit.
 pub(super) async fn is_covered(
@@ -48,6 +49,8 @@ pub(super) async fn refuse_removal(
     let query = uncovered(key, (child, parent), meets(&own, &parameters));
     for row in rows {
         lock(session, key, &row.old, LockMode::ForUpdate).await?;
+        // The statement runs again if the key has been dropped meanwhile.
+        child_table(session, key)?;
         let parameters = typed(&key.parent_types, row.old.clone());
         if !rows_in_newest(session, query.clone(), parameters, &key.child_types).await?.is_empty() {
             return Ok(Some((
@@ -91,9 +94,8 @@ async fn lock(
     values: &[Datum],
     mode: LockMode,
 ) -> Result<(), Report> {
-    let gone = || Report::internal("the referenced table has gone");
     let target =
-        session.target_table(&session.view(), key.definition.referenced)?.ok_or_else(gone)?;
+        session.target_table(&session.view(), key.definition.referenced)?.ok_or_else(stale)?;
     let value_of = |attnum: i16| {
         let at = key.definition.referenced_columns.iter().position(|own| *own == attnum);
         at.map_or(Datum::Null, |at| values[at].clone())
