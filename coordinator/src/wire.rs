@@ -49,7 +49,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::sqlstate::SqlState;
-use common::tasks::Lanes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, select_all};
@@ -92,8 +91,6 @@ pub struct Listeners {
     pub unix: Vec<UnixListener>,
     pub relayed: mpsc::Receiver<Relayed>,
     pub access: Arc<Access>,
-    /// Where the connections are served; without them, in the shared runtime.
-    pub lanes: Option<Lanes>,
 }
 
 /// A connection that this process makes for a client of its HTTP port. The rules of authentication
@@ -157,7 +154,6 @@ async fn accept_clients(
     while let Some(Some(accepted)) = stop.run_until_cancelled(sockets.next()).await {
         match accepted {
             Ok(socket) => {
-                let register = socket.registration();
                 let serving = serve_client(
                     Arc::clone(&dispatcher),
                     Arc::clone(&listeners.access),
@@ -165,11 +161,7 @@ async fn accept_clients(
                     unauthenticated.enter(),
                     stop.clone(),
                 );
-                let serving = clients.track_future(serving);
-                match &listeners.lanes {
-                    Some(lanes) => lanes.spawn(serving, register),
-                    None => drop(common::tasks::spawn("client", serving)),
-                }
+                common::tasks::spawn("client", clients.track_future(serving));
             }
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");

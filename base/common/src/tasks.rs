@@ -1,11 +1,10 @@
 //! Task spawning. All tasks start here, so that none runs unnamed and unseen.
 //!
-//! [`interrupt`] ends the long computations of a task, a [`Flag`] ends its waits, [`stack`] guards
-//! its recursion, and `lanes` runs the tasks of clients.
+//! [`interrupt`] ends the long computations of a task, a [`Flag`] ends its waits, and [`stack`]
+//! guards its recursion.
 
 mod flag;
 pub mod interrupt;
-mod lanes;
 pub mod stack;
 
 use std::any::Any;
@@ -19,7 +18,6 @@ use tokio::task::{JoinError, JoinHandle};
 use tracing::Instrument;
 
 pub use self::flag::Flag;
-pub use self::lanes::Lanes;
 use crate::simulation;
 
 /// Threads that a process's runtime may have besides its workers. Each long computation and each
@@ -144,7 +142,7 @@ pub(crate) fn release_thread() {
         return;
     }
     let (sender, receiver) = std::sync::mpsc::sync_channel::<()>(0);
-    lanes::current().unwrap_or_else(Handle::current).spawn(async move { drop(sender) });
+    Handle::current().spawn(async move { drop(sender) });
     let _taken_over_or_not = block_here(|| receiver.recv_timeout(RELEASE_WAIT));
 }
 

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
@@ -117,20 +116,6 @@ impl Socket {
         self.ends.map(|ends| ends.map(|end| end.to_string())).unwrap_or_default()
     }
 
-    /// A function that hands the socket to the current runtime. If that fails, as without a free
-    /// descriptor, the runtime that has it goes on polling it.
-    pub(super) fn registration(&self) -> impl FnMut() + Send + use<> {
-        let socket = Arc::downgrade(&self.stream);
-        move || {
-            let Some(stream) = socket.upgrade() else { return };
-            let mut stream = stream.lock();
-            match registered_again(&stream) {
-                Ok(again) => *stream = again,
-                Err(error) => tracing::debug!(%error, "a socket stays with its runtime"),
-            }
-        }
-    }
-
     pub(super) fn hangup(&self) -> Hangup {
         Hangup { stream: Arc::downgrade(&self.stream), first_seen: OnceLock::new() }
     }
@@ -156,17 +141,6 @@ impl Socket {
             .with_interval(wanted.interval.unwrap_or(interval));
         socket.set_tcp_keepalive(&keepalive.with_retries(wanted.count.unwrap_or(count)))
     }
-}
-
-fn registered_again(stream: &Stream) -> io::Result<Stream> {
-    Ok(match stream {
-        Either::Left(tcp) => {
-            Either::Left(TcpStream::from_std(tcp.as_fd().try_clone_to_owned()?.into())?)
-        }
-        Either::Right(unix) => {
-            Either::Right(UnixStream::from_std(unix.as_fd().try_clone_to_owned()?.into())?)
-        }
-    })
 }
 
 impl AsyncRead for Socket {

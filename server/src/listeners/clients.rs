@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use common::tasks::Lanes;
 use coordinator::dispatcher::Dispatcher;
 use coordinator::wire::{
     self, Access, Listeners, Policy, Relayed, Tls, TlsFiles, superuser_has_password,
@@ -56,19 +55,12 @@ impl Clients {
         let (relay, relayed) = mpsc::channel(RELAYED_WAITING_MAX);
         Ok(Self {
             address,
-            listeners: Listeners { tcp, unix, relayed, access, lanes: None },
+            listeners: Listeners { tcp, unix, relayed, access },
             socket_files,
             reload,
             first_password,
             relay,
         })
-    }
-
-    /// Serves the connections in lanes. That suits a process whose statements call no other node:
-    /// each such call would change threads twice.
-    pub(crate) fn with_lanes(mut self) -> Result<Self, ServerError> {
-        self.listeners.lanes = Some(Lanes::start().map_err(ServerError::Runtime)?);
-        Ok(self)
     }
 
     /// What the console needs of them.

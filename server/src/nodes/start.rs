@@ -25,7 +25,7 @@ pub(crate) async fn run(
     settings: StartSettings,
     stop: CancellationToken,
 ) -> Result<(), ServerError> {
-    let clients = Clients::bind(&settings.client).await?.with_lanes()?;
+    let clients = Clients::bind(&settings.client).await?;
     let (port, trust) = (settings.http.as_ref(), RemoteTrust::IfConfigured);
     let http = Http::open(port, Some(&clients), trust, Some(&settings.data), &stop).await?;
     let data = DataDirectory::claim(&settings.data, Kind::Start)?;
