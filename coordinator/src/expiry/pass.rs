@@ -197,7 +197,8 @@ impl Pass<'_> {
             let (batch, rest) = batch.split_at(batch.len().min(rate as usize));
             batches.extend((!rest.is_empty()).then_some(rest));
             let began = Instant::now();
-            let error = match statements.delete(session, batch).await {
+            let error = match statements.delete(session, batch, |state| self.holds_in(state)).await
+            {
                 Ok(rows) => {
                     (tried, deleted) = (tried + batch.len(), deleted + rows as usize);
                     self.pace.wait(began, Duration::from_secs(rows.into()) / rate).await;
@@ -232,7 +233,9 @@ impl Pass<'_> {
         };
         let holds = state.schema_version() == self.state.schema_version()
             || state.table(oid).is_some_and(is_same);
-        self.state = state;
+        if holds {
+            self.state = state;
+        }
         holds
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use binder::definitions::{columns_of, unresolved};
 use catalog::objects::{Column, Table};
+use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::error::Report;
@@ -15,6 +16,7 @@ use executor::prepared::Prepared;
 use executor::result::{RowReader, StatementResult};
 use executor::session::SessionState;
 use executor::transaction_control::end_implicit;
+use schema::isolation::concurrent_change;
 use schema::target_table::compile_over;
 use syntax::ast::{
     Expr, Kind, LockClause, LockPolicy, ObjectName, Query, RelationName, RowLockStrength, Select,
@@ -161,16 +163,21 @@ impl Statements {
         Ok(keys)
     }
 
-    /// Deletes rows in one transaction, and answers how many have gone.
+    /// Deletes rows in one transaction, and answers how many have gone. The DELETE may wait for a
+    /// change of its table, so it commits only if its expression `holds_in` the catalog afterwards.
     pub(super) async fn delete(
         &self,
         session: &mut SessionState,
         keys: &[Vec<Datum>],
+        holds_in: impl FnOnce(Arc<CatalogState>) -> bool,
     ) -> Result<u32, Report> {
         let column = |at: usize| Datum::Array(keys.iter().map(|key| key[at].clone()).collect());
         let arrays = (0..self.find.columns().len()).map(column).collect();
         session.open_block(true);
         let done = execute(session, &self.delete, arrays, Origin::Nested).await;
+        let done = done.and_then(|done| {
+            holds_in(session.state()).then_some(done).ok_or_else(|| concurrent_change(false))
+        });
         let ended = end_implicit(session, done.is_ok()).await;
         session.end_transaction_locks().await;
         session.notices.clear();

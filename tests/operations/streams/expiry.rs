@@ -81,6 +81,26 @@ fn a_user_defined_operator_does_not_decide_what_has_expired() {
 }
 
 #[test]
+fn expired_rows_are_not_chosen_by_a_column_that_was_renamed_meanwhile() {
+    let (mut client, partita, _directory) = alone(
+        "CREATE TABLE leases (id int PRIMARY KEY, born date, ends date) WITH (expire_at = 'ends')",
+    );
+    run(&mut client, "ALTER SYSTEM SET partita.expiry_rate = 0");
+    run(&mut client, "INSERT INTO leases VALUES (1, '2000-01-01', '2000-01-01')");
+    let mut user = Client::connect(partita.address()).unwrap();
+    run(&mut user, "BEGIN; LOCK leases IN EXCLUSIVE MODE; UPDATE leases SET ends = 'infinity'");
+    run(&mut client, "ALTER SYSTEM RESET partita.expiry_rate");
+    await_rows(&mut client, "SELECT count(*) FROM pg_locks WHERE NOT granted", "1");
+    run(
+        &mut user,
+        "ALTER TABLE leases RENAME born TO other; ALTER TABLE leases RENAME ends TO born;
+        ALTER TABLE leases RENAME other TO ends;
+        INSERT INTO leases VALUES (2, '2000-01-01', '2000-01-01'); COMMIT",
+    );
+    await_rows(&mut client, "SELECT id FROM leases", "1");
+}
+
+#[test]
 fn rules_and_deferred_triggers_act_on_expired_rows() {
     let (mut client, _partita, _directory) = alone(
         "CREATE ROLE keeper; GRANT CREATE ON SCHEMA public TO keeper; SET LOCAL ROLE keeper;
