@@ -15,6 +15,9 @@ pub enum WorkerError {
     /// The sender planned with a map that is no longer (or not yet) this worker's.
     #[error("partition map is stale")]
     StaleMap,
+    /// See [`rpc::locks::AfterTableWait::Reread`].
+    #[error("the statement has waited for a table lock")]
+    TableWaited,
     /// A cycle of waiting sessions, of which this one is ended.
     #[error("deadlock detected")]
     Deadlock { detail: String },
@@ -96,6 +99,7 @@ impl SqlError for WorkerError {
     fn sqlstate(&self) -> SqlState {
         match self {
             Self::StaleMap | Self::OldWriters => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            Self::TableWaited => rpc::error::TABLE_WAITED,
             Self::Deadlock { .. } => SqlState::DEADLOCK_DETECTED,
             Self::LockNotAvailable(_) | Self::NamedLockNotAvailable(_) | Self::LockTimeout => {
                 SqlState::LOCK_NOT_AVAILABLE

@@ -9,6 +9,11 @@ use serde::{Deserialize, Serialize};
 pub struct SqlState([u8; 5]);
 
 impl SqlState {
+    /// A code that PostgreSQL does not have.
+    pub const fn own(code: [u8; 5]) -> Self {
+        Self(code)
+    }
+
     /// The code as text.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).unwrap_or("XX000")

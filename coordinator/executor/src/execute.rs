@@ -8,7 +8,7 @@
 //!
 //! Utility statements go back to the dispatcher, through `StatementRunner`. A future is as large as
 //! its largest branch, and boxing one copies it. So the branches of short statements are awaited in
-//! place, and all others are boxed.
+//! place, and all others are boxed. So is [`execute`] itself, which other crates call.
 
 pub(crate) mod attempt;
 mod start;
@@ -25,7 +25,7 @@ use futures::future::BoxFuture;
 use schema::isolation::concurrent_change;
 use syntax::statement::Statement;
 
-use self::attempt::{Attempt, AttemptScope};
+use self::attempt::{Attempt, AttemptScope, note_table_wait};
 use self::start::{Locks, StatementStart};
 use crate::constraints::foreign_keys;
 use crate::locks::for_update;
@@ -133,6 +133,7 @@ impl Running {
             attempt.is_void = false;
             attempt.goes_on = attempts >= SHORT_ATTEMPTS && self.prepared.bound.calls_routines;
             result = run(session, &self.prepared, &self.parameters, self.origin).await;
+            note_table_wait(session, &mut result);
         }
         if session.statement.attempt.is_void { Err(concurrent_change(false)) } else { result }
     }
@@ -152,9 +153,10 @@ impl Routed for Running {
     }
 
     async fn attempt(&mut self, session: &mut SessionState) -> Result<StatementResult, Report> {
-        let first = Attempt { owns_block: self.owns_block, ..Attempt::default() };
+        let first = Attempt::first(session, &self.prepared, self.owns_block);
         let outer = std::mem::replace(&mut session.statement.attempt, first);
         let mut result = run(session, &self.prepared, &self.parameters, self.origin).await;
+        note_table_wait(session, &mut result);
         if session.statement.attempt.is_void {
             result = Box::pin(self.run_again(session, result)).await;
         }
