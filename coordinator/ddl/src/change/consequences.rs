@@ -10,19 +10,22 @@
 //! - No definition changes its meaning with a new or dropped cast ([`cast_dependents`]).
 //! - A routine follows what its body uses ([`body_dependents`]).
 //! - No key of a permanent table needs a temporary object ([`temporary_keys`]).
+//! - No table keeps rows that reference those which ON COMMIT deletes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::objects::declarative_partitions::PartitionStrategy;
-use catalog::objects::{Index, Table};
+use catalog::objects::{Index, OnCommit, Table};
 use catalog::state::CatalogState;
 use catalog::state::changed_objects::changed_objects;
 use catalog::state::changes::Change;
 use common::error::Report;
 use common::ids::Oid;
+use common::sqlstate::SqlState;
 use executor::session::SessionState;
 use executor::session::newest_rows::NewestRows;
+use executor::session::temporary_tables::tables_of_commit;
 use partition::key::KeyColumn;
 use schema::partition_routing::key_parts;
 use schema::schema_view::SchemaView;
@@ -91,6 +94,7 @@ impl Consequences {
         let Some(own) = &session.schema_changes else { return Ok(()) };
         let changes = own.since(self.changes);
         temporary_keys::check_changes(&DdlContext::of(session), &changes)?;
+        refuse_orphans_of_commit(session)?;
         for change in &changes {
             match change {
                 Change::PutSequence(changed) => sequence::lock(session, changed.oid).await?,
@@ -117,6 +121,30 @@ impl Consequences {
         }
         Ok(())
     }
+}
+
+/// 0A000 if a table that keeps its rows at a commit references one that loses them.
+fn refuse_orphans_of_commit(session: &SessionState) -> Result<(), Report> {
+    let state = session.state();
+    for table in tables_of_commit(session) {
+        if table.on_commit != Some(OnCommit::DeleteRows) || table.is_declaratively_partitioned() {
+            continue;
+        }
+        for (_, child) in state.referencing_rows_of(&table) {
+            if child.on_commit.is_none() && !child.is_declaratively_partitioned() {
+                let message = "unsupported ON COMMIT and foreign key combination";
+                let detail = format!(
+                    "Table \"{}\" references \"{}\", but they do not have the same ON COMMIT \
+                     setting.",
+                    child.name, table.name
+                );
+                return Err(
+                    Report::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail)
+                );
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The objects that differ between two states, with each index replaced by its table.

@@ -51,6 +51,8 @@ pub(crate) fn finish_statement<'a>(
             let now = defer(session, tasks, &keys)?;
             rounds.push(Round::default());
             run(session, now, &keys, &mut found, None, &mut rounds).await?;
+            // A lock does not keep the actions of the next round from removing what was found.
+            found.clear();
         }
         Ok(rounds)
     })
@@ -219,6 +221,37 @@ fn add_gone(
     add(key, What::Gone { table: event.table, action, old, new });
 }
 
+/// Whether an action assigns a column by which another constraint finds its rows.
+fn actions_interfere(tasks: &[Task], keys: &Keys) -> bool {
+    let mut first_reader: BTreeMap<(Oid, i16), Oid> = BTreeMap::new();
+    let (mut shared, mut assigned) = (HashSet::new(), HashSet::new());
+    for task in tasks {
+        let What::Gone { action, old, new, .. } = &task.what else { continue };
+        let definition = &keys[&task.constraint].definition;
+        for (at, attnum) in definition.columns.iter().enumerate() {
+            let column = (task.child, *attnum);
+            if *first_reader.entry(column).or_insert(task.constraint) != task.constraint {
+                shared.insert(column);
+            }
+            let assigns = match action {
+                ReferentialAction::NoAction | ReferentialAction::Restrict => false,
+                ReferentialAction::Cascade => {
+                    new.as_ref().is_some_and(|new| !new[at].is_identical(&old[at]))
+                }
+                ReferentialAction::SetNull | ReferentialAction::SetDefault => {
+                    new.is_some()
+                        || definition.set_columns.is_empty()
+                        || definition.set_columns.contains(attnum)
+                }
+            };
+            if assigns {
+                assigned.insert(column);
+            }
+        }
+    }
+    !shared.is_disjoint(&assigned)
+}
+
 /// Runs tasks and returns the first violation. With `missing`, a reference to a missing row is not
 /// a violation yet.
 async fn run(
@@ -231,7 +264,9 @@ async fn run(
 ) -> Result<(), Report> {
     // Deletions and updates of a constraint's rows apart: they may have other actions. So are the
     // changes of each earlier action: two of them may have changed one row, one after the other.
-    let mut gone: BTreeMap<(Oid, usize, bool), Vec<RemovedParent>> = BTreeMap::new();
+    let mut gone: BTreeMap<(usize, Oid, usize, bool), Vec<RemovedParent>> = BTreeMap::new();
+    // Where the order shows, all constraints of a row come before the next row, as in PostgreSQL.
+    let is_by_row = actions_interfere(&tasks, keys);
     let ends = rounds.iter().nth_back(1).map(|it| it.action_ends.clone()).unwrap_or_default();
     let mut referencing: BTreeMap<Oid, Vec<Reference>> = BTreeMap::new();
     for task in tasks {
@@ -242,7 +277,8 @@ async fn run(
                 // A row is deleted only once, so all deletions of a round go together.
                 let cause =
                     new.as_ref().map_or(0, |_| ends.partition_point(|end| *end <= task.number));
-                let gone = gone.entry((task.constraint, cause, new.is_some())).or_default();
+                let turn = if is_by_row { task.number } else { 0 };
+                let gone = gone.entry((turn, task.constraint, cause, new.is_some())).or_default();
                 gone.push(RemovedParent { number: task.number, action, canonical, old, new });
             }
             What::Referencing { storage, row, values } => {
@@ -258,7 +294,7 @@ async fn run(
         }
     }
     let mut violations: Vec<Violation> = Vec::new();
-    for ((constraint, ..), rows) in gone {
+    for ((_, constraint, ..), rows) in gone {
         let key = &keys[&constraint];
         let violation = match rows[0].action {
             _ if key.definition.has_period => {
