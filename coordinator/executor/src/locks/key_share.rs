@@ -3,6 +3,7 @@
 //! This lock does not conflict with an update that keeps the row's keys. So such a row counts as it
 //! was read, at every isolation level.
 
+use batch::replacement;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::Timestamp;
@@ -21,7 +22,7 @@ pub(super) async fn has_kept_keys(
     (key, seen): (&Bytes, Timestamp),
     locked: &FoundRow,
 ) -> Result<bool, Report> {
-    if locked.version == Timestamp::MAX {
+    if locked.version == Timestamp::MAX || replacement::is_marked(&locked.row) {
         return Ok(false);
     }
     let before = Timestamp(locked.version.0.saturating_sub(1));

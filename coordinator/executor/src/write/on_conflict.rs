@@ -444,6 +444,11 @@ impl<'a> Proposed<'a> {
             .with_detail(detail));
         }
         add_new_row(session, member, self.upsert.checks, &held, &mut new, unsent).await?;
+        // Another unique key may lead a later row to this one under its new key.
+        let new_key = target.key(&target.changed(&old, new.clone()))?;
+        if new_key != identity.1 {
+            touched.insert((target.table.oid, new_key))?;
+        }
         touched.insert(identity)?;
         Ok(Some(Added {
             table: target.table.oid,

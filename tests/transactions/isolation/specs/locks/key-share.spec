@@ -8,6 +8,7 @@ session s1
 step note { UPDATE ks SET note = note || '+' WHERE id = 1; }
 step code { UPDATE ks SET code = 3 WHERE id = 1; }
 step delete { DELETE FROM ks WHERE id = 1; }
+step replace { BEGIN; DELETE FROM ks WHERE id = 1; INSERT INTO ks VALUES (1, 1, 'new'); COMMIT; }
 
 session s2
 setup { BEGIN ISOLATION LEVEL :isolation; SELECT count(*) FROM ks; }
@@ -20,3 +21,4 @@ permutation note note key_share code end
 permutation note share end
 permutation note code key_share end
 permutation delete key_share end
+permutation replace key_share end
