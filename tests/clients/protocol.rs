@@ -339,6 +339,7 @@ fn conversations_are_as_with_postgresql() {
         ("UTF8", portals::savepoints()),
         ("UTF8", portals::snapshots()),
         ("UTF8", portals::row_limits()),
+        ("UTF8", portals::started_by_fetch()),
         ("UTF8", vec![query("SET exit_on_error = on"), query("SELECT 1 FROM missing")]),
     ];
     let mut differences = Vec::new();

@@ -21,7 +21,7 @@ use futures::StreamExt;
 use planner::StoredColumns;
 
 use crate::copy::{copy_in, copy_out};
-use crate::result::stream::{ResultStream, batch_rows};
+use crate::result::stream::{ResultStream, batch_of, batch_rows};
 
 /// The rows of a result, in the form in which they were found.
 pub enum Rows {
@@ -45,6 +45,16 @@ impl Rows {
             ),
             other => other,
         }
+    }
+
+    /// The rows, which have these columns, as a stream.
+    pub fn into_stream(self, columns: &[OutputColumn]) -> Result<ResultStream, Report> {
+        let rows: Vec<Vec<Datum>> = match self.streamed() {
+            Self::Batches(stream) => return Ok(stream),
+            few => RowReader::new(few, columns)?.read.into(),
+        };
+        let batch = (!rows.is_empty()).then(|| batch_of(columns, &rows));
+        Ok(futures::stream::iter(batch).boxed())
     }
 }
 

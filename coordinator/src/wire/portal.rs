@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
 
-use compiler::bound::{BoundStatement, OutputColumn};
+use compiler::bound::{BoundCursor, BoundStatement, OutputColumn};
 
 use common::datum::Datum;
 use common::error::Report;
@@ -201,6 +201,12 @@ fn writes(prepared: &Prepared) -> bool {
     !prepared.bound.locking.is_empty() || !reads
 }
 
+/// Whether a statement is CLOSE.
+fn closes(prepared: &Prepared) -> bool {
+    let BoundStatement::Cursor(cursor) = &prepared.bound.statement else { return false };
+    matches!(cursor.as_ref(), BoundCursor::Close(_))
+}
+
 /// Adds a RowDescription.
 pub(super) fn describe(
     connection: &mut Connection,
@@ -263,11 +269,11 @@ impl Client {
         max_rows: u64,
     ) -> Result<(), Failure> {
         let State::Ready(parameters) = &mut portal.state else { return Ok(()) };
-        self.session.wants_batches = max_rows > 0;
         let parameters = std::mem::take(parameters);
         if let Some(name) = statements::named(&portal.prepared).map(str::to_owned) {
-            Box::pin(self.adopt(&name)).await?;
+            Box::pin(self.adopt(&name, closes(&portal.prepared))).await?;
         }
+        self.session.wants_batches = max_rows > 0;
         if let Some(declare) = statements::declared(&portal.prepared)
             && self.portals.contains_key(&declare.name)
         {
@@ -317,8 +323,28 @@ impl Client {
         Ok(())
     }
 
-    /// Makes a cursor of the portal that a statement names, if it is a query's.
-    async fn adopt(&mut self, name: &str) -> Result<(), Failure> {
+    /// Runs the statement of a portal that FETCH or MOVE is the first to use. It takes the way of
+    /// Execute, so that it has its triggers, constraints and snapshot.
+    async fn start_for_cursor(&mut self, portal: &mut Portal) -> Result<(), Failure> {
+        let State::Ready(parameters) = &mut portal.state else { return Ok(()) };
+        let parameters = std::mem::take(parameters);
+        let guard = Guard::new(&self.session, writes(&portal.prepared));
+        // What it writes commits with the statement that has named it.
+        self.session.open_block(true);
+        (self.session.wants_batches, self.session.is_described) = (true, true);
+        self.keep_snapshots(&portal.prepared, portal.pinned.as_ref(), &guard).await?;
+        self.session.pace(&portal.prepared, Some(0));
+        let result = guard
+            .run(&mut self.connection, pin!(self.session.execute(&portal.prepared, parameters)))
+            .await;
+        portal.rest = self.session.paced_rest();
+        portal.state = State::Started(Box::new(result?));
+        Ok(())
+    }
+
+    /// Makes a cursor of the portal that a statement names, if it is a query's. One that is only
+    /// closed does not start.
+    async fn adopt(&mut self, name: &str, is_closed: bool) -> Result<(), Failure> {
         let is_query = |portal: &Portal| {
             matches!(
                 portal.prepared.bound.statement,
@@ -328,34 +354,17 @@ impl Client {
         if !self.portals.get(name).is_some_and(is_query) {
             return Ok(());
         }
-        let Some(portal) = self.portals.remove(name) else { return Ok(()) };
-        let prepared = Arc::clone(&portal.prepared);
-        if let Some(denied) = &prepared.denied {
-            return Err(Report::clone(denied).into());
+        let Some(mut portal) = self.portals.remove(name) else { return Ok(()) };
+        if is_closed {
+            portal.state = State::Done { was_query: false };
         }
-        let mut rest = portal.rest;
+        Box::pin(self.start_for_cursor(&mut portal)).await?;
+        let prepared = Arc::clone(&portal.prepared);
+        let rest = portal.rest;
         let (rows, passed) = match portal.state {
-            State::Ready(parameters) => {
-                let guard = Guard::new(&self.session, writes(&prepared));
-                if let Some(pinned) = &portal.pinned {
-                    let applying = Box::pin(pinned.apply(&mut self.session));
-                    guard.run(&mut self.connection, applying).await?;
-                }
-                let work = statements::rows_of(
-                    &mut self.session,
-                    &prepared,
-                    &prepared.bound.statement,
-                    &parameters,
-                );
-                let (rows, paced) = guard.run(&mut self.connection, Box::pin(work)).await?;
-                rest = paced;
-                (rows, 0)
-            }
             State::Started(result) => match *result {
-                StatementResult::Rows { rows: Rows::Batches(rows), .. } => (rows, 0),
-                _ => {
-                    return Err(Report::unsupported("FETCH from a portal that reads by key").into());
-                }
+                StatementResult::Rows { columns, rows, .. } => (rows.into_stream(&columns)?, 0),
+                _ => return Err(Report::unsupported("FETCH from a portal without rows").into()),
             },
             State::Rows { cursor, .. } => match cursor.into_batches() {
                 Some(left) => left,
@@ -363,7 +372,7 @@ impl Client {
                     return Err(Report::unsupported("FETCH from a portal that reads by key").into());
                 }
             },
-            State::Done { .. } => {
+            State::Ready(_) | State::Done { .. } => {
                 let none: ResultStream = Box::pin(futures::stream::empty());
                 (none, 0)
             }

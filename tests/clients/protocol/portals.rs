@@ -122,3 +122,24 @@ pub(super) fn row_limits() -> Vec<Turn> {
         query(calls),
     ]
 }
+
+/// A portal that FETCH starts has the constraints, triggers and snapshot of one that Execute
+/// starts. CLOSE does not start it.
+pub(super) fn started_by_fetch() -> Vec<Turn> {
+    let insert = "WITH new AS (INSERT INTO child VALUES (1) RETURNING id) TABLE new";
+    let mut turns = vec![query(
+        "CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int REFERENCES parent)",
+    )];
+    for (begin, statement, last) in [
+        ("BEGIN", insert, "FETCH ALL FROM p"),
+        ("BEGIN; INSERT INTO parent VALUES (1)", "SELECT count(*) FROM parent", "FETCH p"),
+        ("BEGIN", "SELECT id FROM parent WHERE id = 1 FOR UPDATE", "FETCH p"),
+        ("BEGIN READ ONLY", insert, "MOVE p"),
+        ("BEGIN", insert, "CLOSE p"),
+        ("BEGIN", insert, "FETCH ALL FROM p"),
+    ] {
+        turns.extend([query(begin), bind("p", statement), query(last), query("COMMIT")]);
+        turns.push(query("SELECT count(*) FROM child"));
+    }
+    turns
+}

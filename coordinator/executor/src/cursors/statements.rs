@@ -189,7 +189,7 @@ async fn next_batch((mut rows, columns): Unread) -> Result<Option<(RecordBatch, 
 type QueryRows = (ResultStream, Option<Box<PacedRows>>);
 
 /// The rows of a query, by its plan.
-pub fn rows_of<'a>(
+fn rows_of<'a>(
     session: &'a mut SessionState,
     prepared: &'a Arc<Prepared>,
     statement: &'a BoundStatement,
