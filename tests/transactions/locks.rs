@@ -444,8 +444,20 @@ fn snapshots_miss_no_rows_of_partitions_that_go() {
     for part in 1..=3 {
         run(&mut other, &format!("create table k{part} partition of k for values in ({part})"));
     }
-    run(&mut other, "insert into k values (1), (2), (3)");
-    for (change, left) in [("alter table k detach partition k3", 2), ("drop table k2", 1)] {
+    run(&mut other, "create table middle partition of k default partition by list (a)");
+    for part in 4..=5 {
+        run(
+            &mut other,
+            &format!("create table k{part} partition of middle for values in ({part})"),
+        );
+    }
+    run(&mut other, "insert into k select generate_series(1, 5)");
+    for (change, left) in [
+        ("alter table middle detach partition k5", 4),
+        ("drop table k4", 3),
+        ("alter table k detach partition k3", 2),
+        ("drop table k2", 1),
+    ] {
         run(&mut reader, "begin isolation level repeatable read");
         assert_eq!(number(&mut reader, "select count(*) from k"), left + 1);
         run(&mut other, change);

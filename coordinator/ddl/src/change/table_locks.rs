@@ -68,14 +68,28 @@ pub(crate) fn members(state: &CatalogState, table: Oid) -> Vec<Arc<Table>> {
     found.into_iter().chain(partitions).collect()
 }
 
+/// Locks a table and its partitions, and returns them, each after its parent. A table's partitions
+/// are listed once it is locked, because whoever held it may have added or detached some.
+pub(crate) async fn locked_members(
+    session: &mut SessionState,
+    table: Oid,
+    mode: LockMode,
+) -> Result<Vec<Arc<Table>>, Report> {
+    let (mut oids, mut tables) = (vec![table], Vec::new());
+    while let Some(oid) = oids.get(tables.len()).copied() {
+        let member = Box::pin(locked_as(session, oid, mode)).await?;
+        if member.is_declaratively_partitioned() {
+            oids.extend(session.state().children(oid).map(|child| child.oid));
+        }
+        tables.push(member);
+    }
+    Ok(tables)
+}
+
 /// Locks a table and its partitions, so that their rows stay as a validation finds them.
 pub(crate) async fn lock_against_writers(
     session: &mut SessionState,
     table: Oid,
 ) -> Result<(), Report> {
-    Box::pin(locked_as(session, table, LockMode::ShareRowExclusive)).await?;
-    for partition in members(&session.state(), table).iter().skip(1) {
-        Box::pin(locked_as(session, partition.oid, LockMode::ShareRowExclusive)).await?;
-    }
-    Ok(())
+    locked_members(session, table, LockMode::ShareRowExclusive).await.map(drop)
 }

@@ -1,6 +1,8 @@
 //! Each partition has a copy of the row triggers of its partitioned table. The copies are those
 //! that fire.
 
+use std::collections::VecDeque;
+
 use catalog::objects::Table;
 use catalog::objects::triggers::{Trigger, TriggerFiring};
 use common::error::Report;
@@ -57,8 +59,8 @@ pub(crate) async fn spread(
     table: Oid,
     created: Option<&str>,
 ) -> Result<(), Report> {
-    let state = session.state();
-    for member in state.table(table).into_iter().chain(state.descendants(table)) {
+    let mut pending = VecDeque::from_iter(session.state().table(table));
+    while let Some(member) = pending.pop_front() {
         let whole = member
             .parents
             .first()
@@ -82,6 +84,8 @@ pub(crate) async fn spread(
             })
             .await?;
         }
+        // Whoever held the table may have added or detached partitions.
+        pending.extend(session.state().children(member.oid).cloned());
     }
     Ok(())
 }

@@ -14,6 +14,7 @@ use common::user_types::UserType;
 use executor::locks::lock_table::lock_to_drop;
 use executor::result::StatementResult;
 use executor::session::SessionState;
+use rpc::worker_api::LockMode;
 use schema::built_in::lookup;
 use schema::names::split_name;
 use syntax::ast::ObjectName;
@@ -21,6 +22,7 @@ use syntax::clause::object_kind::ObjectKind;
 use syntax::statement::object::{DropObjects, ObjectType};
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
+use crate::change::table_locks::locked_members;
 use crate::change::transaction::{refuse_pending, refuse_pending_drops};
 use crate::database::drop_schema;
 use crate::dependency::constant_dependents::drop_naming;
@@ -42,6 +44,9 @@ pub(super) async fn execute(
     statement: &DropObjects,
 ) -> Result<StatementResult, Report> {
     let DropObjects { kind, if_exists, names, cascade } = statement;
+    if matches!(kind, ObjectType::Relation(ObjectKind::Index)) {
+        lock_indexed_tables(session, names).await?;
+    }
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
         let (mut changes, mut gone, mut types) = (Vec::new(), Vec::new(), Vec::new());
@@ -89,6 +94,24 @@ pub(super) async fn execute(
         }
     }
     Err(too_many_attempts())
+}
+
+/// Locks the tables of those indexes that a partitioned table's uniqueness may come to rely on, and
+/// of those that have counterparts. No claim says which index stands for which
+/// ([`schema::counterparts`]), so a statement that waited later would not look again.
+async fn lock_indexed_tables(
+    session: &mut SessionState,
+    names: &[ObjectName],
+) -> Result<(), Report> {
+    for name in names {
+        let context = DdlContext::of(session);
+        let Some(index) = context.index(name)? else { continue };
+        let table = context.state.table(index.table);
+        if index.unique || table.is_some_and(|table| table.is_declaratively_partitioned()) {
+            locked_members(session, index.table, LockMode::ShareUpdateExclusive).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Handles one name of a DROP. A table or view is added to `gone`, because it must be locked first.

@@ -20,7 +20,7 @@ use crate::change::object_locks;
 use crate::change::proposal::{
     ATTEMPTS_MAX, propose, propose_now, too_many_attempts, with_next_epochs,
 };
-use crate::change::table_locks::locked_as;
+use crate::change::table_locks::{locked_as, locked_members};
 use crate::change::transaction::{end_alone, refuse_in_use};
 use crate::definition::index_builder::{IndexDraft, copied_index};
 use crate::definition::inverted::{unused_warning, with_tokens};
@@ -70,9 +70,8 @@ async fn create_all(
     let Some(index) = created.first().and_then(|oid| state.index(*oid)) else { return Ok(()) };
     let whole = state.table(index.table).filter(|table| table.is_declaratively_partitioned());
     let Some(whole) = whole.filter(|_| !create.table.is_only) else { return Ok(()) };
-    for partition in state.descendants(whole.oid) {
-        let mode = lock_mode(session);
-        let partition = locked_as(session, partition.oid, mode).await?;
+    let mode = lock_mode(session);
+    for partition in locked_members(session, whole.oid, mode).await?.into_iter().skip(1) {
         // One that is there already becomes a part of it.
         if partition_indexes::has_all(&DdlContext::of(session), &partition, &whole, &index) {
             continue;

@@ -17,12 +17,13 @@ use common::types::{Scalar, SqlType};
 use executor::inner_queries::{has_row, is_present, literal};
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
+use rpc::worker_api::LockMode;
 use schema::partition_routing::ends;
 use schema::privileges::check_expression;
 use syntax::ast::{Expr, ObjectName, Source};
 use syntax::table::partition_clause::{BoundValues, PartitionBound as WrittenBound};
 
-use crate::change::table_locks::{lock_against_writers, locked};
+use crate::change::table_locks::{lock_against_writers, locked_members};
 use crate::change::transaction::refuse_in_use;
 use crate::definition::partition_key::invalid_partitioning;
 use crate::lookup::context::DdlContext;
@@ -78,10 +79,7 @@ pub(super) async fn bound(
     }
     if let Some(default) = default {
         // Others may have put rows there that are of the new partition.
-        for member in std::iter::once(default.oid)
-            .chain(context.state.descendants(default.oid).iter().map(|member| member.oid))
-        {
-            let member = locked(session, member).await?;
+        for member in locked_members(session, default.oid, LockMode::AccessExclusive).await? {
             refuse_in_use(session, &member, "narrow the default partition")?;
         }
         if let Some(wanted) = condition(parent, &bound)
