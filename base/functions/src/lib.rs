@@ -13,6 +13,7 @@
 //! | `definition`, `family`, `vectorised`, `udf_names` | a function's signature and body, calls of it, its DataFusion UDF, and that UDF's name in plans |
 //! | [`typed_expr`], `literals`, [`collation`], `set_returning` | expressions with their SQL types and collations |
 //! | [`context`], [`routines`], [`user_casts`] | the session's settings and parameters, and its user-defined functions, operators and casts |
+//! | [`rewrite`] | the traversals that change expressions and plans |
 //! | [`effects`] | which expressions may fail or have side effects |
 //! | [`evaluation`] | security barriers, the order of volatile calls, and settings that a statement changes |
 //! | [`large_values`] | single values between DataFusion's form and ours, and how a statement is interrupted while it computes with one huge value |
@@ -46,6 +47,7 @@ mod literals;
 pub mod native;
 mod operators;
 pub mod resolve;
+pub mod rewrite;
 pub mod routines;
 mod set_returning;
 pub mod typed_expr;

@@ -24,6 +24,7 @@ use datafusion::physical_expr::expressions::{self, Literal};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, create_physical_expr};
 use functions::domains::checks_by_routines;
 use functions::effects::has_part;
+use functions::rewrite::Rewrite;
 use functions::routines::as_call;
 use logical::slots::{Slot, Slots, parameter_of, slot_of, slots_in};
 
@@ -128,7 +129,7 @@ impl Computed {
             }
             Ok(Transformed::yes(Expr::Column(Column::new_unqualified(&placeholder.id))))
         };
-        let expr = expr.transform_up(as_column)?.data;
+        let expr = expr.rewrite_up(as_column)?.data;
         let columns = DFSchema::from_unqualified_fields(fields.into(), HashMap::new())?;
         let physical =
             create_physical_expr(&expr, &columns, props, &PhysicalPlanningContext::default())?;
@@ -215,7 +216,7 @@ impl Computed {
                 Arc::clone(session),
             ))))
         };
-        Ok(Arc::clone(&self.physical).transform_up(bind)?.data)
+        Ok(Arc::clone(&self.physical).rewrite_up(bind)?.data)
     }
 }
 

@@ -6,10 +6,11 @@ use arrow::datatypes::DataType;
 use common::datum::Datum;
 use common::types::{Scalar, SqlType};
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::Expr;
 use functions::evaluation::scalar::ScalarExpression;
+use functions::rewrite::Rewrite;
 use logical::slots::{Slot, parameter_of, slots_in};
 
 use crate::expression::Computed;
@@ -58,7 +59,7 @@ impl ScalarForm {
             Ok(parameter_of(&part)
                 .map_or(Transformed::no(part), |at| Transformed::yes(Expr::Column(column(at)))))
         };
-        let expr = source.clone().transform_down(as_column).ok()?.data;
+        let expr = source.clone().rewrite_down(as_column).ok()?.data;
         for at in &computed.parameters {
             inputs.push((column(*at), *parameter_types.get(*at)?));
         }

@@ -17,6 +17,7 @@ use datafusion::prelude::SessionConfig;
 use functions::context::CatalogExtension;
 use functions::effects::plan_has_part;
 use functions::evaluation::barrier::Barrier;
+use functions::rewrite::Rewrite;
 use futures::StreamExt;
 use rpc::worker_api::BatchStream;
 
@@ -145,8 +146,8 @@ impl Planner {
                 }
                 _ => Ok(Transformed::no(part)),
             };
-            let bound = plan
-                .transform_up(|node| rewrite_expressions(node, |expr| expr.transform_up(value)))?;
+            let bound =
+                plan.rewrite_up(|node| rewrite_expressions(node, |expr| expr.rewrite_up(value)))?;
             simplifier.optimize(bound.data, &state, |_, _| {})
         };
         // DataFusion copies each value several times.
@@ -169,7 +170,7 @@ impl Planner {
         );
         state.config_mut().options_mut().extensions.insert(plan_statistics);
         let last_steps = |node| guard_operands(node)?.transform_data(remove_barrier);
-        let plan = plan.clone().transform_up(last_steps).map_err(|e| report(&e))?.data;
+        let plan = plan.clone().rewrite_up(last_steps).map_err(|e| report(&e))?.data;
         state.query_planner().create_physical_plan(&plan, &state).await.map_err(|e| report(&e))
     }
 

@@ -24,6 +24,7 @@ use datafusion::physical_expr::{PhysicalExpr, create_physical_expr};
 use functions::context::{CatalogExtension, CatalogLookup, SessionSettings};
 use functions::evaluation::scalar::ScalarExpression;
 use functions::large_values::{column_of, copied, into_datum};
+use functions::rewrite::Rewrite;
 
 /// The qualifier of parameters among the columns of the one-row batch.
 const PARAMETERS: &str = "$";
@@ -279,7 +280,7 @@ impl RowExpression {
 }
 
 fn parameters_as_columns(expr: Expr) -> Result<Expr, Report> {
-    let rewritten = expr.transform(|e| {
+    let rewritten = expr.rewrite_up(|e| {
         let Expr::Placeholder(placeholder) = &e else { return Ok(Transformed::no(e)) };
         let number: Option<usize> = placeholder.id.strip_prefix('$').and_then(|n| n.parse().ok());
         match number.and_then(|n| n.checked_sub(1)) {

@@ -10,11 +10,12 @@ use arrow::datatypes::SchemaRef;
 use async_trait::async_trait;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, TableSource, TableType};
 use datafusion::physical_plan::ExecutionPlan;
+use functions::rewrite::Rewrite;
 
 use crate::access::paths::Route;
 use crate::access::table::PartitaTable;
@@ -65,7 +66,7 @@ impl TableProvider for SampledTable {
         }
         let percent = percent.ok_or_else(malformed)?;
         let whole = self.0.scan(state, projection, &[], None).await?;
-        let sampled = whole.transform_up(|node| match node.downcast_ref::<ScatterExec>() {
+        let sampled = whole.rewrite_up(|node| match node.downcast_ref::<ScatterExec>() {
             Some(scatter) => sampled(scatter, percent, seed).map(Transformed::yes),
             None => Ok(Transformed::no(node)),
         });

@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, ScalarUDF};
+use functions::rewrite::Rewrite;
 
 use crate::nested::{Nested, add_references, is_reference, references};
 use crate::parts::PartMut;
@@ -25,7 +26,7 @@ impl<'a> Substitution<'a> {
     }
 
     pub fn of(&mut self, expr: Expr) -> Result<Expr> {
-        Ok(expr.transform_up(|part| self.part(part).map(Transformed::yes))?.data)
+        Ok(expr.rewrite_up(|part| self.part(part).map(Transformed::yes))?.data)
     }
 
     pub fn in_expr(&mut self, expr: &mut Expr) -> Result<()> {

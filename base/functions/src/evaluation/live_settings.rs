@@ -4,11 +4,12 @@
 //! Where `set_config` or a user-defined function may run before it, the compiler makes the call
 //! *live*: volatile, computed at the coordinator, with the settings of that moment.
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::Expr;
 
 use crate::effects::has_part;
+use crate::rewrite::Rewrite;
 use crate::vectorised::VectorisedFunction;
 
 /// The calls to make live.
@@ -36,7 +37,7 @@ pub fn affected_by(expr: &Expr) -> Option<Readers> {
 
 /// The expression with these calls made live.
 pub fn made_live(expr: Expr, readers: Readers) -> Result<Expr> {
-    let changed = expr.transform_up(|part| {
+    let changed = expr.rewrite_up(|part| {
         let Expr::ScalarFunction(call) = part else { return Ok(Transformed::no(part)) };
         let function = call.func.inner().downcast_ref::<VectorisedFunction>();
         let live = function

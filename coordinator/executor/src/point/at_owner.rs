@@ -14,9 +14,10 @@ use common::datum::Datum;
 use common::row::encode_row;
 use common::types::SqlType;
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::Expr;
+use functions::rewrite::Rewrite;
 use schema::target_table::TargetTable;
 
 use crate::point::expression::{ExecutionContext, PointExpression};
@@ -140,7 +141,7 @@ impl Arguments {
             }
             _ => None,
         };
-        let replaced = Some(expr).filter(is_immutable)?.transform_up(|part| match part {
+        let replaced = Some(expr).filter(is_immutable)?.rewrite_up(|part| match part {
             Expr::Column(_) | Expr::Placeholder(_) => replace(&part)
                 .map(Transformed::yes)
                 .ok_or_else(|| DataFusionError::Internal(format!("an unknown input {part}"))),

@@ -11,8 +11,9 @@ use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{BoundInsert, FirstRow};
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
+use functions::rewrite::Rewrite;
 use rpc::worker_api::{LockMode, WaitLimit};
 use schema::privileges;
 use schema::target_table::TargetTable;
@@ -87,7 +88,7 @@ impl Planner<'_> {
     /// An expression that asks one sequence once, and is immutable but for that.
     fn next_value(&self, expr: &Expr, ty: SqlType) -> Result<Option<PointValue>, Report> {
         let mut sequences = Vec::new();
-        let replaced = expr.clone().transform_down(|e| {
+        let replaced = expr.clone().rewrite_down(|e| {
             let Expr::ScalarFunction(call) = &e else { return Ok(Transformed::no(e)) };
             if functions::described_call(&e).is_none_or(|call| call.name != NEXTVAL) {
                 return Ok(Transformed::no(e));

@@ -5,10 +5,11 @@
 
 use batch::optimizer::simplify::factored;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::{BinaryExpr, Case, Expr, ExprSchemable, Operator, SortExpr, lit};
 use functions::effects::{has_part, is_null_call};
+use functions::rewrite::Rewrite;
 
 use super::Normalizer;
 use crate::expression::{folded, held_value, is_foldable};
@@ -98,7 +99,7 @@ impl Normalizer<'_> {
                 .map(|truth| *operand = lit(ScalarValue::Boolean(truth)))
                 .is_some()
         };
-        let decided = expr.transform_down(|mut part| {
+        let decided = expr.rewrite_down(|mut part| {
             let is_changed = match &mut part {
                 Expr::BinaryExpr(BinaryExpr { left, op: Operator::And | Operator::Or, right }) => {
                     decide(left) | decide(right)
@@ -113,7 +114,7 @@ impl Normalizer<'_> {
         if !decided.transformed {
             return Ok(decided.data);
         }
-        Ok(decided.data.transform_up(|part| self.simplified(part).map(Transformed::yes))?.data)
+        Ok(decided.data.rewrite_up(|part| self.simplified(part).map(Transformed::yes))?.data)
     }
 }
 

@@ -3,10 +3,11 @@
 
 use arrow::datatypes::DataType;
 use catalog::objects::routines::Volatility;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, lit};
 use functions::effects::{fails_readily, is_required_row};
+use functions::rewrite::Rewrite;
 use functions::routines::as_call;
 use logical::nested::{Nested, NestedKind, is_reference};
 use logical::relation::{Query, Relation, Subquery, with_stack};
@@ -16,8 +17,7 @@ use super::Normalizer;
 
 impl Normalizer<'_> {
     pub(super) fn expr(&mut self, expr: &mut Expr) -> Result<()> {
-        *expr =
-            std::mem::take(expr).transform_up(|part| self.part(part).map(Transformed::yes))?.data;
+        *expr = std::mem::take(expr).rewrite_up(|part| self.part(part).map(Transformed::yes))?.data;
         Ok(())
     }
 

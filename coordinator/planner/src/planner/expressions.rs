@@ -15,6 +15,7 @@ use datafusion::logical_expr::{
 };
 use functions::effects::{has_part, is_required_row, needs_guard};
 use functions::evaluation::call_order::RowCalls;
+use functions::rewrite::Rewrite;
 use logical::slots::{Slot, SlotName, column, slot_of};
 
 use super::{PipelineBuilder, Planner};
@@ -232,7 +233,7 @@ impl Planner<'_> {
             }
             other => {
                 let rest = other
-                    .map_children(|part| self.staged(line, part, guard).map(Transformed::yes))?
+                    .rewrite_children(|part| self.staged(line, part, guard).map(Transformed::yes))?
                     .data;
                 if rest.is_volatile_node() { self.store(line, rest, guard) } else { Ok(rest) }
             }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use arrow::compute::SortOptions;
 use arrow::datatypes::Schema;
 use common::ids::GroupId;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{JoinSide, JoinType};
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Column;
@@ -25,6 +25,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode, SortMergeJoinExec};
 use datafusion::physical_plan::sorts::sort::SortExec;
+use functions::rewrite::Rewrite;
 
 use crate::access::paths::Route;
 use crate::distributed::codec::needs_coordinator;
@@ -223,7 +224,7 @@ fn merged(join: &HashJoinExec, left: Plan, right: Plan) -> Result<Plan> {
 fn for_merging(filter: &JoinFilter) -> Result<JoinFilter> {
     let mut order: Vec<usize> = (0..filter.column_indices().len()).collect();
     order.sort_by_key(|at| filter.column_indices()[*at].side != JoinSide::Left);
-    let moved = Arc::clone(filter.expression()).transform_up(|expr| {
+    let moved = Arc::clone(filter.expression()).rewrite_up(|expr| {
         let position = |column: &Column| {
             Some(Column::new(column.name(), order.iter().position(|at| *at == column.index())?))
         };
@@ -247,7 +248,7 @@ fn sorted(plan: Plan, keys: impl Iterator<Item = Arc<dyn PhysicalExpr>>) -> Plan
 
 /// A join's left side, whose scans report no order: see [`crate::optimizer::equivalences`].
 fn without_order(fragment: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let unordered = fragment.transform_up(|node| {
+    let unordered = fragment.rewrite_up(|node| {
         match node.downcast_ref::<ScanExec>().filter(|scan| scan.order().is_some()) {
             Some(scan) => Ok(Transformed::yes(Arc::new(ScanExec::new(
                 Arc::new(ScanSpec::clone(scan.spec())),

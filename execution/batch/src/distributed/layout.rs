@@ -174,13 +174,14 @@ pub fn in_slots(
     have: &[Slot],
     wanted: &[Slot],
 ) -> datafusion::error::Result<Arc<dyn ExecutionPlan>> {
-    use datafusion::common::tree_node::{Transformed, TreeNode};
+    use datafusion::common::tree_node::Transformed;
+    use functions::rewrite::Rewrite;
     if have == wanted {
         return Ok(Arc::clone(fragment));
     }
     let positions: Vec<Option<usize>> =
         wanted.iter().map(|slot| have.iter().position(|h| h == slot)).collect();
-    let moved = Arc::clone(fragment).transform_up(|node| {
+    let moved = Arc::clone(fragment).rewrite_up(|node| {
         match node.downcast_ref::<crate::exec::scan::ScanExec>() {
             None => Ok(match node.downcast_ref::<ExchangeExec>() {
                 Some(copies) => Transformed::yes(Arc::new(copies.with_readers(wanted.len())) as _),

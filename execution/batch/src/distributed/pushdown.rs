@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Column;
@@ -20,6 +20,7 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use functions::rewrite::Rewrite;
 
 use crate::distributed::codec::needs_coordinator;
 use crate::distributed::joins;
@@ -38,7 +39,7 @@ impl PhysicalOptimizerRule for PushIntoScatter {
         plan: Arc<dyn ExecutionPlan>,
         _config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(plan.transform_up(push)?.data)
+        Ok(plan.rewrite_up(push)?.data)
     }
 
     fn name(&self) -> &'static str {
@@ -62,7 +63,7 @@ impl PhysicalOptimizerRule for Colocate {
         config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let mut estimator = Estimator::new(PlanStatistics::of(config)?);
-        let moved = plan.transform_up(|node| {
+        let moved = plan.rewrite_up(|node| {
             if let Some(join) = node.downcast_ref::<HashJoinExec>() {
                 return Ok(changed(joins::placed(join, &mut estimator)?, &node));
             }

@@ -11,6 +11,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use functions::context::SessionSettings;
+use functions::rewrite::Rewrite;
 use rpc::worker_api::{Answer, FragmentPlan, FragmentRequest, ReadContext};
 
 use crate::distributed::codec;
@@ -46,7 +47,7 @@ pub(super) fn copied(
     if scatter.fragment().exists(|node| Ok(!is_plain(node)))? {
         return Ok(None);
     }
-    let copied = Arc::clone(scatter.fragment()).transform_up(|node| {
+    let copied = Arc::clone(scatter.fragment()).rewrite_up(|node| {
         let Some(scan) = node.downcast_ref::<ScanExec>() else { return Ok(Transformed::no(node)) };
         // The filters above say again what the ranges have said.
         let first = scan.spec().streams.iter().flatten().take(1);

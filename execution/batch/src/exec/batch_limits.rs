@@ -33,7 +33,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use datafusion::common::config::ConfigOptions;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
@@ -54,6 +54,7 @@ use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
 };
+use functions::rewrite::Rewrite;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
 
@@ -85,7 +86,7 @@ impl PhysicalOptimizerRule for LimitBatches {
 
 /// What [`LimitBatches`] does, for a fragment.
 pub(crate) fn limit_batches(plan: Plan) -> Result<Plan> {
-    let limited = plan.transform_up(|node| {
+    let limited = plan.rewrite_up(|node| {
         Ok(match Kind::of(&node) {
             Some(kind) => Transformed::yes(Arc::new(LimitedExec::new(node, kind)) as Plan),
             None => Transformed::no(node),

@@ -19,6 +19,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, Partitioning,
     PlanProperties,
 };
+use functions::rewrite::Rewrite;
 use futures::StreamExt;
 
 /// Batches that a stream makes before they are asked for.
@@ -129,7 +130,7 @@ impl PhysicalOptimizerRule for GatherUnions {
         plan: Arc<dyn ExecutionPlan>,
         _: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let gathered = plan.transform_up(|node| {
+        let gathered = plan.rewrite_up(|node| {
             let Some(coalesce) = node.downcast_ref::<CoalescePartitionsExec>() else {
                 return Ok(Transformed::no(node));
             };

@@ -4,11 +4,12 @@
 //! no operator: it is removed when the plan becomes physical, where filters stay in their order.
 
 use datafusion::common::JoinType;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, LogicalPlan, lit};
 use functions::evaluation::barrier::{Barrier, is_leakproof};
+use functions::rewrite::Rewrite;
 
 use crate::access::table::PartitaTable;
 use crate::optimizer::filter_placement::filtered;
@@ -47,7 +48,7 @@ fn with_access_condition(plan: LogicalPlan, condition: &Expr) -> Result<LogicalP
         return Ok(plan);
     }
     let narrowed = |input| with_access_condition(input, condition).map(Transformed::yes);
-    Ok(plan.map_children(narrowed)?.data)
+    Ok(plan.rewrite_children(narrowed)?.data)
 }
 
 /// Replaces a barrier by its input. If that is a join, a filter stays in its place: it keeps other

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::HashJoinExec;
+use functions::rewrite::Rewrite;
 
 use crate::statistics::PlanStatistics;
 use crate::statistics::estimates::Estimator;
@@ -29,7 +30,7 @@ impl PhysicalOptimizerRule for BuildSmallerSides {
         config: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let mut estimator = Estimator::new(PlanStatistics::of(config)?);
-        let chosen = plan.transform_up(|node| {
+        let chosen = plan.rewrite_up(|node| {
             let may_swap =
                 |join: &&HashJoinExec| !join.null_aware && join.join_type().supports_swap();
             let Some(join) = node.downcast_ref::<HashJoinExec>().filter(may_swap) else {

@@ -38,6 +38,7 @@ use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties,
 };
+use functions::rewrite::Rewrite;
 
 /// The rule; it runs before the one that places sorts.
 #[derive(Debug)]
@@ -49,7 +50,7 @@ impl PhysicalOptimizerRule for ForgetEquivalences {
         plan: Arc<dyn ExecutionPlan>,
         _: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let changed = plan.transform_up(|node| {
+        let changed = plan.rewrite_up(|node| {
             if node.downcast_ref::<GlobalLimitExec>().is_some_and(|limit| limit.skip() > 0) {
                 return Ok(Transformed::yes(
                     Arc::new(VaryingExec::new(node)) as Arc<dyn ExecutionPlan>

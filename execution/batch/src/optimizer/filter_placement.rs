@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, lit};
@@ -17,6 +17,7 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use functions::effects::{has_part, needs_guard};
 use functions::evaluation::barrier::Barrier;
 use functions::evaluation::chains::conjunction;
+use functions::rewrite::Rewrite;
 
 use crate::optimizer::barriers::place_around;
 
@@ -88,7 +89,7 @@ fn pushed(plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed
         filtered(input, conditions).map(Transformed::yes)
     };
     let (staying, joined) = stacked(PushDownFilter::new().rewrite(plan.clone(), config)?.data);
-    filtered(joined.map_children(without_copies)?.data, staying).map(Transformed::yes)
+    filtered(joined.rewrite_children(without_copies)?.data, staying).map(Transformed::yes)
 }
 
 /// Whether a condition may fail for some values of its columns.

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Column;
@@ -15,6 +15,7 @@ use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::{ProjectionExec, remove_unnecessary_projections};
+use functions::rewrite::Rewrite;
 
 use crate::statistics::PlanStatistics;
 
@@ -62,7 +63,7 @@ impl PhysicalOptimizerRule for PlaceProjections {
                 remove_unnecessary_projections(node)
             }
         };
-        Ok(plan.transform_down(moved)?.data)
+        Ok(plan.rewrite_down(moved)?.data)
     }
 
     fn name(&self) -> &str {

@@ -23,6 +23,7 @@ use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
+use functions::rewrite::Rewrite;
 
 use crate::distributed::scatter::ScatterExec;
 use crate::exec::coordinator_only::is_repeatable;
@@ -58,7 +59,7 @@ impl PhysicalOptimizerRule for ReduceBySemiJoins {
             return Ok(plan);
         }
         let mut estimator = Estimator::new(statistics);
-        let rewritten = plan.transform_up(|node| match restricted_sides(&node, &mut estimator)? {
+        let rewritten = plan.rewrite_up(|node| match restricted_sides(&node, &mut estimator)? {
             Some(sides) => replace_children_if_necessary(node, sides).map(Transformed::yes),
             None => Ok(Transformed::no(node)),
         });

@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
     BinaryExpr, Case, Expr, LogicalPlan, Operator, binary_expr, case, lit, when,
 };
 use functions::effects::needs_guard;
+use functions::rewrite::Rewrite;
 
 use crate::optimizer::filter_placement::filtered;
 use crate::optimizer::simplify::rewrite_expressions;
@@ -114,7 +115,7 @@ fn in_turn(conditions: Vec<Expr>, any: bool) -> Expr {
 /// one is volatile.
 fn value(expr: Expr, nesting_left: usize) -> Result<Expr> {
     let Some(nesting_left) = nesting_left.checked_sub(1) else { return Ok(expr) };
-    let guarded = expr.transform_down(|part| {
+    let guarded = expr.rewrite_down(|part| {
         let Some(op) = chain_of(&part) else { return Ok(Transformed::no(part)) };
         if part.is_volatile() {
             let operands = split_binary_owned(part, op)

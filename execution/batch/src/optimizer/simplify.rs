@@ -26,6 +26,7 @@ use datafusion::physical_expr::create_physical_expr;
 use functions::effects::is_null_call;
 use functions::evaluation::chains::conjunction;
 use functions::large_values::into_scalar;
+use functions::rewrite::Rewrite;
 
 /// The rule.
 #[derive(Debug)]
@@ -72,7 +73,7 @@ pub fn with_evident_type(condition: Expr) -> Result<Transformed<Expr>> {
         matches!(arg.as_literal(), Some(ScalarValue::Binary(Some(bytes)))
             if bytes.len() > PRINTED_BYTES_MAX)
     };
-    condition.transform_down(|part| {
+    condition.rewrite_down(|part| {
         Ok(match &part {
             Expr::BinaryExpr(BinaryExpr { op: Operator::And | Operator::Or, .. }) => {
                 Transformed::no(part)
@@ -101,7 +102,11 @@ pub(crate) fn rewrite_expressions(
         })
     };
     node.map_expressions(|expr| {
-        if matches!(expr, Expr::GroupingSet(_)) { expr.map_children(named) } else { named(expr) }
+        if matches!(expr, Expr::GroupingSet(_)) {
+            expr.rewrite_children(named)
+        } else {
+            named(expr)
+        }
     })
 }
 
@@ -139,7 +144,7 @@ impl Simplifier {
     /// Computes nested calls of constants in one go. The inner values may be huge, and a literal is
     /// copied wherever it is used.
     fn with_nested_constants_computed(&self, expr: Expr) -> Result<Transformed<Expr>> {
-        expr.transform_down(|part| {
+        expr.rewrite_down(|part| {
             if !is_nested_constant(&part)? {
                 return Ok(Transformed::no(part));
             }
@@ -149,7 +154,7 @@ impl Simplifier {
     }
 
     fn simplify_parts(&self, expr: Expr) -> Result<Transformed<Expr>> {
-        expr.transform_up(|part| {
+        expr.rewrite_up(|part| {
             if is_constant(&part)? {
                 return Ok(
                     computed(&part, &self.props).map_or(Transformed::no(part), Transformed::yes)

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::physical_expr::{Distribution, LexOrdering};
@@ -18,6 +18,7 @@ use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
+use functions::rewrite::Rewrite;
 
 /// Asks for the order of each ORDER BY, as PostgreSQL carries out each. It runs before the rule
 /// that places sorts.
@@ -44,11 +45,11 @@ impl PhysicalOptimizerRule for KeepWrittenSorts {
             )) as Arc<dyn ExecutionPlan>))
         };
         Ok(plan
-            .transform_up(|node| {
+            .rewrite_up(|node| {
                 if node.is::<OutputRequirementExec>() {
                     Ok(Transformed::no(node))
                 } else {
-                    node.map_children(asked_for)
+                    node.rewrite_children(asked_for)
                 }
             })?
             .data)
@@ -74,7 +75,7 @@ impl PhysicalOptimizerRule for SortWhereOrderIsLost {
         plan: Arc<dyn ExecutionPlan>,
         _: &ConfigOptions,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        Ok(plan.transform_up(sorted)?.data)
+        Ok(plan.rewrite_up(sorted)?.data)
     }
 
     fn name(&self) -> &str {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
+use functions::rewrite::Rewrite;
 use functions::typed_expr::TypedExpr;
 use logical::nested::references;
 use logical::substitution::Substitution;
@@ -22,7 +23,7 @@ const EXPORTED: &str = "\u{1}e";
 impl Compiler<'_> {
     /// A value that was compiled in `env`, as a subquery there says it.
     pub(crate) fn as_outer(&self, value: TypedExpr, env: &Environment<'_>) -> Result<TypedExpr> {
-        let outer = value.expr.clone().transform_down(|part| {
+        let outer = value.expr.clone().rewrite_down(|part| {
             match env.scope.columns().find(|column| column.value.expr == part) {
                 Some(column) => Ok(Transformed::new(
                     outer_reference(column, env.scope),
@@ -58,7 +59,7 @@ pub(crate) fn outer_reference(column: &ScopeColumn, scope: &Scope) -> Expr {
     if let Expr::Column(position) = &column.value.expr {
         return reference_to(position, column.arrow.clone());
     }
-    let outer = column.value.expr.clone().transform_up(|part| {
+    let outer = column.value.expr.clone().rewrite_up(|part| {
         let found = scope
             .tables
             .iter()
@@ -119,7 +120,7 @@ pub(crate) fn substituted(
         Ok(Transformed::yes(outer.unwrap_or(part)))
     };
     let value = |leaf: &Expr| match referenced(leaf) {
-        Some(column) => value_of(column)?.transform_up(as_outer).ok().map(|outer| outer.data),
+        Some(column) => value_of(column)?.rewrite_up(as_outer).ok().map(|outer| outer.data),
         None => value_of(leaf.try_as_col()?),
     };
     Ok(Substitution::new(&value).of(expr)?)

@@ -3,9 +3,10 @@
 
 use common::error::{ClauseProblem, Report};
 use common::sqlstate::SqlState;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, TableReference};
 use datafusion::logical_expr::Expr;
+use functions::rewrite::Rewrite;
 
 use crate::error::{CompileError, Result};
 
@@ -32,7 +33,7 @@ pub(crate) fn has_set(expr: &Expr) -> bool {
 }
 
 pub(crate) fn replace_placeholders(expr: Expr, kind: &str, results: &[Expr]) -> Result<Expr> {
-    let replaced = expr.transform_down(|e| {
+    let replaced = expr.rewrite_down(|e| {
         let found = match &e {
             Expr::Column(Column { relation: Some(relation), name, .. })
                 if relation.table() == kind =>

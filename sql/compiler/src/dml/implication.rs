@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use arrow::array::{RecordBatch, RecordBatchOptions};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::logical_expr::execution_props::ExecutionProps;
 use datafusion::logical_expr::expr::ScalarFunction;
@@ -16,6 +16,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator, Volatility, lit};
 use datafusion::physical_expr::create_physical_expr;
 use functions::described_call;
 use functions::effects::is_null_call;
+use functions::rewrite::Rewrite;
 
 /// A proof is given up after so many steps.
 const STEPS_MAX: usize = 1_000_000;
@@ -29,7 +30,7 @@ pub(super) fn implies(known: &Expr, goal: &Expr) -> bool {
 /// A condition with its immutable calls on constants evaluated, such as the sort keys of bounds.
 fn folded(condition: &Expr) -> Expr {
     let fold = |part: Expr| Ok(Transformed::yes(value_of(&part).map_or(part, lit)));
-    condition.clone().transform_up(fold).map_or_else(|_| condition.clone(), |done| done.data)
+    condition.clone().rewrite_up(fold).map_or_else(|_| condition.clone(), |done| done.data)
 }
 
 fn value_of(part: &Expr) -> Option<ScalarValue> {

@@ -6,11 +6,12 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::functions_aggregate::grouping::grouping_udaf;
 use datafusion::logical_expr::{Expr, when};
 use functions::effects::{has_subquery, needs_guard};
 use functions::resolve::{self, AggregateCall, SortKey};
+use functions::rewrite::Rewrite;
 use functions::typed_expr::TypedExpr;
 use tree::{Aggregate, Expr as Tree, Function, SortItem};
 
@@ -226,7 +227,7 @@ fn result_name(at: usize) -> Column {
 
 /// Moves the aggregates of an expression to the list; columns stand for them.
 pub(crate) fn take_aggregates(expr: Expr, list: &std::cell::RefCell<Vec<Expr>>) -> Result<Expr> {
-    let taken = expr.transform_down(|e| {
+    let taken = expr.rewrite_down(|e| {
         if !matches!(e, Expr::AggregateFunction(_)) {
             return Ok(Transformed::no(e));
         }

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::optimizer::simplify_expressions::ExprSimplifier;
@@ -14,6 +14,7 @@ use functions::effects::has_subquery;
 use functions::resolve::{
     self, AggregateCall, FrameEnd, FrameUnits, SortKey, SoughtFrame, WindowCall,
 };
+use functions::rewrite::Rewrite;
 use functions::typed_expr::TypedExpr;
 use tree::keywords::FrameExclusion;
 use tree::{Aggregate, Expr as Tree, FrameBound, Over, Window};
@@ -84,7 +85,7 @@ impl Compiler<'_> {
     /// calls share an entry, unless they are volatile.
     fn take_windows(&self, expr: Expr, list: &RefCell<Vec<Expr>>) -> Result<Expr> {
         let first = list.borrow().len();
-        let taken = expr.transform_down(|part| {
+        let taken = expr.rewrite_down(|part| {
             if !matches!(part, Expr::WindowFunction(_)) {
                 return Ok(Transformed::no(part));
             }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use common::error::Report;
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::{Expr, SortExpr, lit};
+use functions::rewrite::Rewrite;
 use functions::typed_expr::TypedExpr;
 use logical::relation::{Compound, Relation, grouping_arguments};
 use logical::slots::{SlotName, column};
@@ -107,7 +108,7 @@ impl Compiler<'_> {
                     })
                 };
                 for (_, call) in &mut same {
-                    *call = std::mem::take(call).transform_down(drawn)?.data;
+                    *call = std::mem::take(call).rewrite_down(drawn)?.data;
                 }
                 plan = self.with_column(plan, name, key)?;
             }

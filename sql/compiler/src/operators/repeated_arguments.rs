@@ -5,10 +5,11 @@
 //! a mark that it has more than once becomes a column.
 
 use datafusion::common::Column;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, when};
 use functions::effects::has_part;
 use functions::resolve::AggregateCall;
+use functions::rewrite::Rewrite;
 
 use crate::context::Compiler;
 use crate::context::plan::Plan;
@@ -77,7 +78,7 @@ pub(crate) fn replace(whole: &mut Expr, old: &Expr, new: &Expr) -> Result<()> {
             false => Transformed::no(part),
         })
     };
-    *whole = std::mem::take(whole).transform_down(step)?.data;
+    *whole = std::mem::take(whole).rewrite_down(step)?.data;
     Ok(())
 }
 

@@ -16,6 +16,7 @@ use datafusion::functions_aggregate::first_last::first_value;
 use datafusion::logical_expr::{Expr, Volatility, when};
 use functions::effects::has_part;
 use functions::resolve;
+use functions::rewrite::Rewrite;
 use functions::routines::as_call;
 use functions::typed_expr::TypedExpr;
 use logical::nested::Nested;
@@ -433,7 +434,7 @@ impl Compiler<'_> {
         scope: &Scope,
     ) -> Result<Expr> {
         let mut failure = None;
-        let rewritten = expr.transform_down(|e| {
+        let rewritten = expr.rewrite_down(|e| {
             if let Some(key) = grouping.keys.iter().find(|k| k.value == e)
                 && !(grouping.has_sets && kept.has(&e) && !self.is_volatile(&e))
             {

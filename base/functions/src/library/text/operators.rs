@@ -8,7 +8,7 @@ use datafusion::arrow::array::{BooleanArray, StringArray};
 use datafusion::arrow::compute::kernels::comparison;
 use datafusion::arrow::compute::kernels::concat_elements::concat_elements_utf8;
 use datafusion::common::ScalarValue;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{BinaryExpr, Like};
 use datafusion::logical_expr::{ColumnarValue, Expr, Operator, ScalarFunctionArgs};
@@ -19,6 +19,7 @@ use crate::error::{internal, raise};
 use crate::family::Family;
 use crate::kernels::{on_array, on_arrays};
 use crate::large_values::has_large_value;
+use crate::rewrite::Rewrite;
 
 const CONCAT: &str = "||(text,any) text";
 const LIKE: &str = "~~(text,any) bool";
@@ -30,7 +31,7 @@ static FAMILY: Family = Family::new(definitions);
 
 /// Replaces the operators of DataFusion that formats 1 to 13 have stored.
 pub fn with_own_operators(expr: Expr) -> Result<Expr> {
-    let own = expr.transform_up(|part| {
+    let own = expr.rewrite_up(|part| {
         Ok(match part {
             Expr::BinaryExpr(BinaryExpr { left, op: Operator::StringConcat, right }) => {
                 Transformed::yes(concat(*left, *right))

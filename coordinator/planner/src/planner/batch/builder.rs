@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use batch::describe::is_transparent;
 use batch::optimizer::simplify::with_evident_type;
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::expr::Placeholder;
@@ -14,6 +14,7 @@ use datafusion::logical_expr::{
 };
 use functions::effects::{has_part, needs_guard};
 use functions::evaluation::chains::conjunction;
+use functions::rewrite::Rewrite;
 use functions::typed_expr::PLAN_NAME_SEPARATOR;
 use logical::relation::TableItem;
 use logical::slots::{Slot, SlotName, SlotSet, column, slot_of, slots_in};
@@ -170,7 +171,7 @@ impl<'p, 'a> Builder<'p, 'a> {
             }
             Some(_) => rows_only(),
         };
-        Ok(expr.clone().transform_up(translate)?.data)
+        Ok(expr.clone().rewrite_up(translate)?.data)
     }
 
     /// The rows for which all conditions hold, which are about `share` of them.

@@ -22,6 +22,7 @@ use datafusion::physical_expr::expressions::Literal;
 use datafusion::physical_expr::scalar_subquery::ScalarSubqueryExpr;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
+use functions::rewrite::Rewrite;
 
 use super::Plan;
 use crate::errors::report;
@@ -139,7 +140,7 @@ impl Widening {
             expression.exists(|part| Ok(is_varying_call(part))).unwrap_or(false)
         };
         for expression in expressions(plan).into_iter().filter(has_calls) {
-            match expression.transform_up(|part| widening.for_sample(part)) {
+            match expression.rewrite_up(|part| widening.for_sample(part)) {
                 Ok(sampled) => widening.expressions.push(sampled.data),
                 Err(error) => tracing::debug!(%error, "an expression cannot be sampled"),
             }

@@ -11,7 +11,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use common::tasks::interrupt;
 use datafusion::common::JoinType;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{RecordBatchStream, SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::ColumnarValue;
@@ -26,6 +26,7 @@ use datafusion::physical_plan::joins::{
 use datafusion::physical_plan::limit::{GlobalLimitExec, LocalLimitExec};
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use functions::rewrite::Rewrite;
 use futures::{Stream, StreamExt};
 
 /// After so many rows, what their consumer does at their end (building a hash table, sorting) takes
@@ -38,7 +39,7 @@ pub(crate) fn with_checkpoints(
     plan: Arc<dyn ExecutionPlan>,
     inside: impl Fn(Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    let checked = plan.transform_up(|node| {
+    let checked = plan.rewrite_up(|node| {
         // These do a bounded amount of work for each batch of their input.
         if node.is::<ProjectionExec>()
             || node.is::<FilterExec>()
@@ -59,7 +60,7 @@ pub(crate) fn with_checkpoints(
 
 /// A fragment as it was before [`with_checkpoints`], for the codec.
 pub(crate) fn without_checkpoints(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
-    let plain = plan.transform_up(|node| match node.downcast_ref::<CheckpointExec>() {
+    let plain = plan.rewrite_up(|node| match node.downcast_ref::<CheckpointExec>() {
         Some(checkpoint) => {
             with_join_filter(Arc::clone(&checkpoint.input), written_filter).map(Transformed::yes)
         }
