@@ -14,9 +14,10 @@ use common::sqlstate::SqlState;
 use common::tasks::stack;
 use common::types::{Scalar, SqlType};
 use compiler::bound::{BoundCall, OutputColumn};
+use executor::cursors::pinned::PinnedSnapshot;
 use executor::prepared::Prepared;
 use executor::result::{Rows, RowsTag, StatementResult};
-use executor::routine_calls::expression::Expression;
+use executor::routine_calls::expression::{Expression, calls_share_snapshot};
 use executor::session::SessionState;
 use executor::session::call_frame::CallFrame;
 use executor::transaction_control::end_implicit;
@@ -603,6 +604,12 @@ async fn called_procedure(
 ) -> Result<Datum, Report> {
     let types = &prepared.bound.parameters;
     let parameters: Vec<_> = parameters.iter().map(Cow::Borrowed).collect();
+    let mut snapshot = None;
+    if calls_share_snapshot(&prepared.view, call.args) {
+        let taken = Box::pin(PinnedSnapshot::take(session, prepared)).await?;
+        Box::pin(taken.apply(session)).await?;
+        snapshot = Some(taken);
+    }
     let mut arguments = Vec::with_capacity(call.args.len());
     for (expr, ty) in call.args.iter().zip(&call.invocation.types) {
         let settings = session.expression_settings();
@@ -611,5 +618,6 @@ async fn called_procedure(
             argument.ok_or_else(|| Report::unsupported("an argument of this kind in CALL"))?;
         arguments.push(argument.compute(session, &prepared.view, types, &parameters).await?);
     }
+    drop(snapshot);
     run_ready(programs, session, &call.invocation, arguments, is_alone).await
 }

@@ -14,7 +14,7 @@ use common::types::{Scalar, SqlType};
 use compiler::bound::BoundStatement;
 use datafusion::config::ConfigOptions;
 use executor::read_only::check_in_function;
-use executor::routine_calls::expression::{Expression, session_config};
+use executor::routine_calls::expression::{Expression, calls_share_snapshot, session_config};
 use executor::session::definer::{check_job, is_superuser_job};
 use executor::session::job_code::check_condition;
 use functions::typed_expr::{DecimalForm, TypedExpr};
@@ -221,8 +221,9 @@ impl Interpreter<'_> {
         let ([column], Some(&[expr])) = (query.columns.as_slice(), row.as_deref()) else {
             return Ok(bound);
         };
-        let is_denied = prepared.denied.is_some() && self.session.calls.steps.is_empty();
-        if is_denied || !prepared.bound.locking.is_empty() {
+        let needs_query = self.session.calls.steps.is_empty()
+            && (prepared.denied.is_some() || calls_share_snapshot(&prepared.view, [expr]));
+        if needs_query || !prepared.bound.locking.is_empty() {
             return Ok(bound);
         }
         let settings = self.session.expression_settings();

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use batch::row_expression::{RowExpression, execution_props, is_volatile};
+use catalog::objects::routines::Volatility;
 use common::datum::Datum;
 use common::error::Report;
 use common::types::{Scalar, SqlType};
@@ -15,6 +16,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use functions::context::{CatalogLookup, SessionSettings};
 use functions::domains::checks_by_routines;
 use functions::evaluation::live_settings;
+use functions::rewrite::Rewrite;
 use functions::routines::{Invocation, as_call, has_call};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -73,6 +75,24 @@ impl CompiledExpressions {
 pub fn session_config(session: &SessionState, view: &SchemaView) -> Option<Arc<ConfigOptions>> {
     execution_props(&session.expression_settings(), Some(session.catalog_lookup(view)))
         .config_options
+}
+
+/// Whether the calls in these expressions must share a snapshot: there are several, and one is of
+/// a STABLE function. [`Expression::compute`] holds none, so each call would take its own.
+pub fn calls_share_snapshot<'a>(
+    view: &SchemaView,
+    exprs: impl IntoIterator<Item = &'a Expr>,
+) -> bool {
+    let (mut count, mut has_stable) = (0_usize, false);
+    let mut note = |part: &Expr| {
+        if let Some(call) = as_call(part) {
+            let routine = view.state().routine(call.invocation.oid);
+            has_stable |= routine.is_some_and(|it| it.volatility == Volatility::Stable);
+            count += 1;
+        }
+        has_stable && count > 1
+    };
+    exprs.into_iter().any(|expr| expr.exists(|part| Ok(note(part))).unwrap_or(true))
 }
 
 /// An expression over parameters.
@@ -228,7 +248,7 @@ impl Expression {
         settings: &SessionSettings,
     ) -> Result<Option<Self>, Report> {
         let (mut calls, mut types, mut is_conditional) = (Vec::new(), Vec::new(), false);
-        let replaced = expr.clone().transform_down(|part| {
+        let replaced = expr.clone().rewrite_down(|part| {
             if let Some(call) = as_call(&part) {
                 types.push(call.invocation.result);
                 is_conditional |= call.returns_set;

@@ -17,11 +17,16 @@ setup {
         SELECT balance INTO b FROM savings WHERE id = 1;
         RETURN a + b;
     END $$;
+    CREATE FUNCTION checked() RETURNS int STABLE LANGUAGE plpgsql AS $$ BEGIN
+        RETURN (SELECT balance FROM checking, pg_advisory_xact_lock(1));
+    END $$;
+    CREATE FUNCTION saved() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT balance FROM savings); END';
+    CREATE PROCEDURE add_up(a int, b int) LANGUAGE sql AS 'INSERT INTO report VALUES (a + b)';
     CREATE RULE reported AS ON INSERT TO request DO INSTEAD (
         INSERT INTO report SELECT balance FROM checking, pg_advisory_xact_lock(1);
         INSERT INTO report SELECT balance FROM savings);
 }
-teardown { DROP TABLE customer, checking, savings, request, report; DROP FUNCTION total; }
+teardown { DROP TABLE customer, checking, savings, request, report; DROP ROUTINE total, checked, saved, add_up; }
 check { SELECT sum(amount) FROM report; }
 
 session s1
@@ -41,6 +46,8 @@ step lateral { SELECT sum(held.balance) AS total FROM (VALUES (1), (2)) v (n), L
 step insert { INSERT INTO report SELECT held.balance + savings.balance FROM (SELECT balance FROM customer JOIN checking USING (id) FOR UPDATE OF customer) held, savings; }
 step function { SELECT total(); }
 step from_block { DO $$ DECLARE t int := total(); BEGIN INSERT INTO report VALUES (t); END $$; }
+step two_calls { DO $$ DECLARE t int := checked() + saved(); BEGIN INSERT INTO report VALUES (t); END $$; }
+step arguments { CALL add_up(checked(), saved()); }
 step rule { INSERT INTO request VALUES (1); }
 
 permutation transfer with_query commit
@@ -50,4 +57,6 @@ permutation transfer lateral commit
 permutation transfer insert commit
 permutation transfer function commit
 permutation transfer from_block commit
+permutation transfer two_calls commit
+permutation transfer arguments commit
 permutation transfer rule commit
