@@ -10,15 +10,17 @@ use catalog::objects::{Index, IndexScope, IndexState, RowComputation};
 use catalog::state::CatalogState;
 use common::ids::RelationId;
 use common::types::{Scalar, SqlType};
-use datafusion::common::tree_node::{Transformed, TreeNode};
+use datafusion::common::tree_node::Transformed;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::context::ExecutionProps;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, binary_expr, lit};
 use functions::collation_classes::code_point_expr;
 use functions::context::{SessionSettings, settings_of};
+use functions::described_call;
+use functions::rewrite::Rewrite;
 use logical::relation::TableItem;
-use logical::slots::{column, not_covered, slot_of, slots_in, substituted};
+use logical::slots::{Slot, column, not_covered, slot_of, slots_in, substituted};
 use partition::key::KeySchema;
 use schema::sync_index::bind_computation;
 
@@ -141,7 +143,9 @@ fn of_index(
     let (mut subjects, mut collated) = (Vec::with_capacity(index.columns.len()), Vec::new());
     for indexed in &index.columns {
         let value = match &indexed.expression {
-            Some(expression) => Some(over_slots(expression, item, catalog, props)?),
+            Some(expression) => {
+                Some(as_subject(over_slots(expression, item, catalog, props)?, expression.ty, item))
+            }
             None => item.column(indexed.attnum),
         };
         subjects.push(match (value, indexed.classes) {
@@ -169,6 +173,22 @@ fn of_index(
         searched: None,
         scope: Vec::new(),
     })
+}
+
+/// The subject of an index's expression of type `ty`. A cast that changes no bytes leaves no trace,
+/// so `s::citext` would pass for the text `s`, whose order and equality the index does not have.
+/// Its subject is the key by which it is compared.
+fn as_subject(value: Expr, ty: SqlType, item: &TableItem) -> Expr {
+    let of_column = |slot: Slot| {
+        Some(item.table.columns.get(*item.positions.get(slot.checked_sub(item.first)?)?)?.ty)
+    };
+    let own = slot_of(&value).and_then(of_column).or_else(|| Some(described_call(&value)?.result));
+    let is_loose = !ty.is_array && matches!(ty.scalar, Scalar::Bpchar | Scalar::Citext);
+    if is_loose && own.is_none_or(|own| own.scalar != ty.scalar) {
+        code_point_expr(value, ty)
+    } else {
+        value
+    }
 }
 
 fn are_in_one_group(catalog: &CatalogState, relations: [RelationId; 2]) -> bool {
@@ -203,7 +223,7 @@ fn over_slots(
         }
         None => return not_covered("a user-defined function without a session"),
     };
-    Ok(stored.map_err(raise)?.transform_up(|part| translate(part).map(Transformed::yes))?.data)
+    Ok(stored.map_err(raise)?.rewrite_up(|part| translate(part).map(Transformed::yes))?.data)
 }
 
 /// The sort key by which a structure finds the `min` or `max` of a value, if one does. `is_folded`:
@@ -275,7 +295,7 @@ pub(crate) fn implication(
     let settled = |guards: Vec<Expr>| {
         let simplified = |guard: Expr| {
             guard
-                .transform_up(|part| Ok(Transformed::yes(folded(part, props))))
+                .rewrite_up(|part| Ok(Transformed::yes(folded(part, props))))
                 .ok()
                 .map(|done| done.data)
         };

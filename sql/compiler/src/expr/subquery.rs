@@ -342,6 +342,11 @@ impl Compiler<'_> {
         else {
             return Ok(None);
         };
+        // The aggregate of another type, such as that of text for `"char"`, has another order.
+        let own = column.value.ty.scalar;
+        if bound.ty.scalar != own && own != Scalar::Varchar {
+            return Ok(None);
+        }
         let bound = self.aggregated(relation.plan.clone(), bound)?;
         let holds = self.binary(&sought.op.symbol, value.clone(), bound)?.expr;
         Ok(Some(if sought.truth { holds.is_true() } else { holds.is_false() }))

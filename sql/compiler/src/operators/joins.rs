@@ -2,9 +2,9 @@
 
 use datafusion::common::Column;
 use datafusion::logical_expr::{Expr, JoinType, Operator, binary_expr};
-use logical::nested::add_references;
+use logical::nested::{add_references, references};
 use logical::relation::{Compound, Item, Query, Relation, Subquery};
-use logical::slots::SlotSet;
+use logical::slots::{SlotSet, column, slot_of};
 
 use super::open_block;
 use crate::context::Compiler;
@@ -21,8 +21,17 @@ impl Compiler<'_> {
         on: Expr,
     ) -> Result<Plan> {
         if right.references.iter().any(|it| left.column(it).is_some()) {
+            let named = right.references.iter().filter_map(|it| left.column(it));
+            let named: SlotSet =
+                named.flat_map(|it| references(&it.value)).filter_map(slot_of).collect();
             right.bind_references(&|leaf| self.copy_of(&left, leaf))?;
             self.compute_here(&mut right.relation, &mut right.columns, false);
+            if self.has_effects(&right.relation) {
+                // It runs for each left row, even if only its columns name that row.
+                let mut slots = self.slots.borrow_mut();
+                let copies = named.into_iter().map(|slot| (slots.copy(slot), column(slot)));
+                right.relation = right.relation.take().computing(copies.collect());
+            }
             // It stays one item, whose order may become a part of the result's.
             right.relation = Item::Derived(right.relation).into();
         }

@@ -2,7 +2,7 @@
 
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use datafusion::logical_expr::{Expr, SortExpr, lit};
+use datafusion::logical_expr::{Expr, SortExpr, lit, when};
 use functions::resolve::{self, SortKey};
 use functions::typed_expr::TypedExpr;
 use logical::relation::Relation as Rows;
@@ -84,22 +84,27 @@ impl Compiler<'_> {
             (results[0].clone(), results[usize::from(with_ties)].clone());
         // A count may be a subquery with counts of its own: each stands in the plan once, or the
         // plan would double at each level.
-        let mut first = lit(0_i64);
+        let (mut first, skips) = (lit(0_i64), skip.is_some());
         if let Some(mut skip) = skip {
             if crate::context::needs_plan(&skip) {
                 let computed;
                 (plan, computed) = self.extend(plan, TypedExpr::new(skip, Scalar::Int8))?;
                 skip = computed.expr;
             }
-            first = datafusion::logical_expr::when(skip.clone().is_null(), lit(0_i64))
-                .otherwise(skip)?;
+            first = when(skip.clone().is_null(), lit(0_i64)).otherwise(skip)?;
         }
         let in_type = |column: Expr| {
             datafusion::logical_expr::cast(column, arrow::datatypes::DataType::Int64)
         };
         plan = self.filter(plan, in_type(number_column).gt(first.clone()))?;
-        if let Some(fetch) = fetch {
-            plan = self.filter(plan, in_type(rank_column).lt_eq(first + fetch).is_not_false())?;
+        if let Some(mut fetch) = fetch {
+            if skips && crate::context::needs_plan(&fetch) {
+                let computed;
+                (plan, computed) = self.extend(plan, TypedExpr::new(fetch, Scalar::Int8))?;
+                fetch = computed.expr;
+            }
+            let last = if skips { last_rank(first, fetch)? } else { first + fetch };
+            plan = self.filter(plan, in_type(rank_column).lt_eq(last).is_not_false())?;
         }
         plan = self.sorted(plan, order)?;
         plan.relation = late.into_iter().rfold(plan.relation, Rows::computing);
@@ -125,6 +130,13 @@ impl Compiler<'_> {
 /// How many rows a query skips, and how many it gives; NULL says nothing.
 fn counts(query: &Query) -> [Option<&Tree>; 2] {
     [&query.offset, &query.limit].map(|count| count.as_deref().filter(|tree| !tree.is_null()))
+}
+
+/// The highest rank that a limit returns. A skipped row brings no ties, and the sum must not wrap.
+fn last_rank(skip: Expr, fetch: Expr) -> Result<Expr> {
+    Ok(when(fetch.clone().eq(lit(0_i64)), lit(0_i64))
+        .when(fetch.clone().gt(lit(i64::MAX) - skip.clone()), lit(i64::MAX))
+        .otherwise(skip + fetch)?)
 }
 
 /// The keys of the sort that a relation ends with.
