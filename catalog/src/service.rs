@@ -21,7 +21,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use async_trait::async_trait;
 use bytes::Bytes;
 use common::clock::Clock;
 use common::error::Report;
@@ -33,7 +32,7 @@ use rpc::catalog_api::{
     Registration, SequenceAnswer, SequenceCall, Undecided, UpdateStream,
 };
 use rpc::identity::{CatalogPosition, ClusterId, RunId};
-use rpc::worker_api::Answer;
+use rpc::worker_api::{Answer, Answering};
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 
@@ -440,110 +439,119 @@ impl CatalogService {
     }
 }
 
-#[async_trait]
 impl CatalogApi for CatalogService {
-    async fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answer<CatalogVersion> {
-        self.propose_once(0, base, &changes)
+    fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answering<'_, CatalogVersion> {
+        Box::pin(async move { self.propose_once(0, base, &changes) })
     }
 
-    async fn watch(&self) -> Answer<UpdateStream> {
-        let (cluster, run) = (self.cluster(), self.run());
-        let mut sent: Option<Arc<CatalogState>> = None;
-        let updates = WatchStream::new(self.subscribe()).map(move |state| {
-            let delta =
-                sent.as_ref().map_or_else(|| state.snapshot(), |sent| state.delta_from(sent));
-            sent = Some(state);
-            let position = CatalogPosition { run, version: delta.version };
-            Ok(CatalogUpdate {
-                cluster,
-                position,
-                delta: rmp_serde::to_vec_named(&delta)
-                    .expect("plain data always serialises")
-                    .into(),
-            })
-        });
-        Ok(updates.boxed())
+    fn watch(&self) -> Answering<'_, UpdateStream> {
+        Box::pin(async move {
+            let (cluster, run) = (self.cluster(), self.run());
+            let mut sent: Option<Arc<CatalogState>> = None;
+            let updates = WatchStream::new(self.subscribe()).map(move |state| {
+                let delta =
+                    sent.as_ref().map_or_else(|| state.snapshot(), |sent| state.delta_from(sent));
+                sent = Some(state);
+                let position = CatalogPosition { run, version: delta.version };
+                Ok(CatalogUpdate {
+                    cluster,
+                    position,
+                    delta: rmp_serde::to_vec_named(&delta)
+                        .expect("plain data always serialises")
+                        .into(),
+                })
+            });
+            Ok(updates.boxed())
+        })
     }
 
-    async fn timestamps(&self, count: u32) -> Answer<Timestamp> {
-        Ok(self.oracle.take(count)?)
+    fn timestamps(&self, count: u32) -> Answering<'_, Timestamp> {
+        Box::pin(async move { Ok(self.oracle.take(count)?) })
     }
 
     fn is_in_process(&self) -> bool {
         true
     }
 
-    async fn allocate_ids(&self, count: u32) -> Answer<u64> {
-        Ok(self.ids.lock().take(&*self.store, count, u32::MAX.into())?)
+    fn allocate_ids(&self, count: u32) -> Answering<'_, u64> {
+        Box::pin(async move { Ok(self.ids.lock().take(&*self.store, count, u32::MAX.into())?) })
     }
 
-    async fn allocate_session_numbers(&self, count: u32) -> Answer<u64> {
-        Ok(self.session_numbers.lock().take(&*self.store, count, u64::MAX)?)
+    fn allocate_session_numbers(&self, count: u32) -> Answering<'_, u64> {
+        Box::pin(
+            async move { Ok(self.session_numbers.lock().take(&*self.store, count, u64::MAX)?) },
+        )
     }
 
-    async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer> {
-        self.sequence_call(sequence, &call)
+    fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answering<'_, SequenceAnswer> {
+        Box::pin(async move { self.sequence_call(sequence, &call) })
     }
 
-    async fn register(&self, request: Box<RegisterRequest>) -> Answer<Registration> {
-        Ok(self.register_worker(*request)?)
+    fn register(&self, request: Box<RegisterRequest>) -> Answering<'_, Registration> {
+        Box::pin(async move { Ok(self.register_worker(*request)?) })
     }
 
-    async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()> {
-        Ok(self.heard_of(heartbeat)?)
+    fn heartbeat(&self, heartbeat: Heartbeat) -> Answering<'_, ()> {
+        Box::pin(async move { Ok(self.heard_of(heartbeat)?) })
     }
 
-    async fn renew_schema_lease(
+    fn renew_schema_lease(
         &self,
         name: String,
         address: String,
         seen: CatalogVersion,
-    ) -> Answer<LeaseGrant> {
-        Ok(self.grant_lease(name, address, seen)?)
+    ) -> Answering<'_, LeaseGrant> {
+        Box::pin(async move { Ok(self.grant_lease(name, address, seen)?) })
     }
 
-    async fn await_schema_leases(&self, version: CatalogVersion) -> Answer<()> {
-        self.leases.await_version(self.clock.as_ref(), version).await;
-        Ok(())
+    fn await_schema_leases(&self, version: CatalogVersion) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.leases.await_version(self.clock.as_ref(), version).await;
+            Ok(())
+        })
     }
 
-    async fn coordinator_alive(&self, name: String, address: String) -> Answer<()> {
-        Ok(self.heard_of_coordinator(name, address)?)
+    fn coordinator_alive(&self, name: String, address: String) -> Answering<'_, ()> {
+        Box::pin(async move { Ok(self.heard_of_coordinator(name, address)?) })
     }
 
-    async fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answer<()> {
-        Ok(self.note_members(group, epoch, members)?)
+    fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answering<'_, ()> {
+        Box::pin(async move { Ok(self.note_members(group, epoch, members)?) })
     }
 
-    async fn remove_worker(&self, worker: WorkerId) -> Answer<CatalogVersion> {
-        self.change(|state| replicas::removal(state, worker, self.is_heard(worker)))?;
-        Ok(self.place_replicas()?)
+    fn remove_worker(&self, worker: WorkerId) -> Answering<'_, CatalogVersion> {
+        Box::pin(async move {
+            self.change(|state| replicas::removal(state, worker, self.is_heard(worker)))?;
+            Ok(self.place_replicas()?)
+        })
     }
 
-    async fn prepares_decided(
+    fn prepares_decided(
         &self,
         group: GroupId,
         up_to: Timestamp,
-    ) -> Answer<Vec<(GroupId, Timestamp)>> {
-        Ok(self.note_decided(group, up_to))
+    ) -> Answering<'_, Vec<(GroupId, Timestamp)>> {
+        Box::pin(async move { Ok(self.note_decided(group, up_to)) })
     }
 
-    async fn exchange_decisions(
+    fn exchange_decisions(
         &self,
         group: GroupId,
         up_to: Timestamp,
         undecided: Undecided,
-    ) -> Answer<Decisions> {
-        let up_to = self.note_decided(group, up_to);
-        Ok(Decisions { up_to, undecided: self.note_undecided(group, undecided) })
+    ) -> Answering<'_, Decisions> {
+        Box::pin(async move {
+            let up_to = self.note_decided(group, up_to);
+            Ok(Decisions { up_to, undecided: self.note_undecided(group, undecided) })
+        })
     }
 
-    async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {
-        Ok(self.note_snapshot(node, oldest))
+    fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answering<'_, Timestamp> {
+        Box::pin(async move { Ok(self.note_snapshot(node, oldest)) })
     }
 
-    async fn backup(&self, call: Bytes) -> Answer<Bytes> {
-        Ok(self.backup_call(crate::backup::Call::decode(&call)?)?.encode())
+    fn backup(&self, call: Bytes) -> Answering<'_, Bytes> {
+        Box::pin(async move { Ok(self.backup_call(crate::backup::Call::decode(&call)?)?.encode()) })
     }
 }
 

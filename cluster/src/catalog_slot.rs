@@ -12,7 +12,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use catalog::oracle::PROMISE_MAX;
 use catalog::service::CatalogService;
 use catalog::state::delta::Entry;
@@ -21,6 +20,7 @@ use catalog::store::replicated::{Contents, Sink};
 use common::clock::Clock;
 use common::error::{Report, SqlError};
 use common::ids::{GroupId, ReplicaId, ShardId};
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use replication::leadership::Ticket;
@@ -335,15 +335,14 @@ struct Replicated<'a> {
     around: &'a ReplicaContext,
 }
 
-#[async_trait]
 impl Service for Replicated<'_> {
-    async fn serve(
-        &self,
-        replica: &Replica,
-        leadership: &Arc<Leadership>,
-        stop: &CancellationToken,
-    ) -> Result<(), Report> {
-        self.slot.serve(self.around, replica, leadership, stop).await
+    fn serve<'a>(
+        &'a self,
+        replica: &'a Replica,
+        leadership: &'a Arc<Leadership>,
+        stop: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<(), Report>> {
+        Box::pin(self.slot.serve(self.around, replica, leadership, stop))
     }
 
     /// From the journal and the command line: the process may need this copy in order to join.

@@ -109,47 +109,51 @@ impl GroupSlot {
     }
 }
 
-#[async_trait]
 impl Service for GroupSlot {
-    async fn serve(
-        &self,
-        replica: &Replica,
-        leadership: &Arc<Leadership>,
-        stop: &CancellationToken,
-    ) -> Result<(), Report> {
-        let (group, Context { view, leaving, environment, .. }) = (self.key.group, &*self.context);
-        let engine = replica.engine().ok_or_else(|| Report::internal("a leader without data"))?;
-        let log = Arc::new(TermLog { group, leadership: Arc::clone(leadership) });
-        let worker = Worker::serve(group, engine, Some(log), environment.clone()).await?;
-        let leader =
-            self.leader_slot.open(Serving::new(Arc::clone(&worker)), Some(Arc::clone(leadership)));
-        tracing::info!(%group, "this node leads the group");
-        let drain = |limit| leader.service.drain(limit).boxed();
-        let successor = tokio::select! {
-            biased;
-            () = leadership.ended() => None,
-            () = stop.cancelled() => None,
-            successor = Box::pin(
-                steering::steer(replica, view, leaving, &leader.stays, &drain)
-            ) => Some(successor),
-            never = announce(replica, &worker, &self.is_used) => match never {},
-        };
-        self.leader_slot.close();
-        let mut stopped = std::pin::pin!(worker.stop());
-        if tokio::time::timeout(FLUSH_WAIT, &mut stopped).await.is_err() {
+    fn serve<'a>(
+        &'a self,
+        replica: &'a Replica,
+        leadership: &'a Arc<Leadership>,
+        stop: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<(), Report>> {
+        Box::pin(async move {
+            let (group, Context { view, leaving, environment, .. }) =
+                (self.key.group, &*self.context);
+            let engine =
+                replica.engine().ok_or_else(|| Report::internal("a leader without data"))?;
+            let log = Arc::new(TermLog { group, leadership: Arc::clone(leadership) });
+            let worker = Worker::serve(group, engine, Some(log), environment.clone()).await?;
+            let leader = self
+                .leader_slot
+                .open(Serving::new(Arc::clone(&worker)), Some(Arc::clone(leadership)));
+            tracing::info!(%group, "this node leads the group");
+            let drain = |limit| leader.service.drain(limit).boxed();
+            let successor = tokio::select! {
+                biased;
+                () = leadership.ended() => None,
+                () = stop.cancelled() => None,
+                successor = Box::pin(
+                    steering::steer(replica, view, leaving, &leader.stays, &drain)
+                ) => Some(successor),
+                never = announce(replica, &worker, &self.is_used) => match never {},
+            };
+            self.leader_slot.close();
+            let mut stopped = std::pin::pin!(worker.stop());
+            if tokio::time::timeout(FLUSH_WAIT, &mut stopped).await.is_err() {
+                leadership.end();
+                stopped.await;
+            }
             leadership.end();
-            stopped.await;
-        }
-        leadership.end();
-        if let Some(successor) = successor {
-            replica.hand_over(successor).await;
-        }
-        tracing::info!(
-            %group,
-            handed_over = successor.is_some(),
-            "this node does not lead the group any more"
-        );
-        Ok(())
+            if let Some(successor) = successor {
+                replica.hand_over(successor).await;
+            }
+            tracing::info!(
+                %group,
+                handed_over = successor.is_some(),
+                "this node does not lead the group any more"
+            );
+            Ok(())
+        })
     }
 
     fn addresses(&self) -> Vec<String> {

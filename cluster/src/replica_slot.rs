@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use async_trait::async_trait;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use replication::rebuild::Fetched;
 use replication::replica::Options;
@@ -27,15 +27,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(16);
 
 /// What differs between a group and the catalog.
-#[async_trait]
 pub(crate) trait Service: Sync {
     /// Serves one term.
-    async fn serve(
-        &self,
-        replica: &Replica,
-        leadership: &Arc<Leadership>,
-        stop: &CancellationToken,
-    ) -> Result<(), Report>;
+    fn serve<'a>(
+        &'a self,
+        replica: &'a Replica,
+        leadership: &'a Arc<Leadership>,
+        stop: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<(), Report>>;
 
     /// The addresses of the nodes with a copy, which may include this one.
     fn addresses(&self) -> Vec<String>;

@@ -119,8 +119,9 @@ impl StatementRunner for Dispatcher {
         parameters: Vec<Datum>,
     ) -> Running<'a, StatementResult> {
         Box::pin(async move {
-            let (mut session, chosen) =
-                views::read::choose(&self.views, session, prepared, &parameters).await?;
+            let mut session = views::Scoped::new(session);
+            let chosen =
+                views::read::choose(&self.views, &mut session, prepared, &parameters).await?;
             run_bound(&mut session, &chosen, parameters, Origin::Nested).await
         })
     }

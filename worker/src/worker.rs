@@ -8,7 +8,6 @@ use crate::vector::graphs::{Graphs, cores};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use batch::scan::ScanSource;
 use catalog::client::CatalogCache;
 use catalog::oracle::local::LocalOracle;
@@ -27,10 +26,11 @@ use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::reads::{ReadRequest, ReadResponse};
 use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::worker_api::{
-    Answer, BatchStream, CommitProgress, CommitRequest, CommitResponse, FoundRow, FragmentRequest,
-    GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome,
-    PartitionSize, PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
-    StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    Answering, BatchStream, CommitProgress, CommitRequest, CommitResponse, FoundRow,
+    FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest,
+    LockedRow, Outcome, PartitionSize, PrepareOutcome, PrepareRequest, PrepareResponse,
+    RangeRequest, RangeResponse, StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest,
+    WriteResponse,
 };
 use storage::{Engine, EngineOptions};
 use tokio::sync::Semaphore;
@@ -282,180 +282,197 @@ impl Worker {
     }
 }
 
-#[async_trait]
 impl WorkerApi for Worker {
     fn commit_progress(&self) -> Option<CommitProgress> {
         Some(self.core.pipeline.progress())
     }
 
-    async fn get(&self, request: GetRequest) -> Answer<Vec<Option<FoundRow>>> {
-        Ok(self.core.get(request).await?)
+    fn get(&self, request: GetRequest) -> Answering<'_, Vec<Option<FoundRow>>> {
+        Box::pin(async move { Ok(self.core.get(request).await?) })
     }
 
-    async fn range(&self, request: RangeRequest) -> Answer<RangeResponse> {
-        Ok(self.core.range(request).await?)
+    fn range(&self, request: RangeRequest) -> Answering<'_, RangeResponse> {
+        Box::pin(async move { Ok(self.core.range(request).await?) })
     }
 
-    async fn read(&self, request: ReadRequest) -> Answer<ReadResponse> {
-        Ok(self.core.read_spans(request).await?)
+    fn read(&self, request: ReadRequest) -> Answering<'_, ReadResponse> {
+        Box::pin(async move { Ok(self.core.read_spans(request).await?) })
     }
 
-    async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
-        Ok(self.core.fragment(request).await?)
+    fn fragment(&self, request: FragmentRequest) -> Answering<'_, BatchStream> {
+        Box::pin(async move { Ok(self.core.fragment(request).await?) })
     }
 
-    async fn lock(&self, request: LockRequest) -> Answer<Vec<LockedRow>> {
-        Ok(self.core.lock(request, Purpose::Hold).await?)
+    fn lock(&self, request: LockRequest) -> Answering<'_, Vec<LockedRow>> {
+        Box::pin(async move { Ok(self.core.lock(request, Purpose::Hold).await?) })
     }
 
-    async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>> {
-        Ok(self.core.lock(request, Purpose::Write).await?)
+    fn lock_to_write(&self, request: LockRequest) -> Answering<'_, Vec<LockedRow>> {
+        Box::pin(async move { Ok(self.core.lock(request, Purpose::Write).await?) })
     }
 
-    async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {
-        Ok(self.core.lock_table(request).await?)
+    fn lock_table(&self, request: LockTableRequest) -> Answering<'_, ()> {
+        Box::pin(async move { Ok(self.core.lock_table(request).await?) })
     }
 
-    async fn advisory(&self, request: AdvisoryRequest) -> Answer<AdvisoryReply> {
-        Ok(self.core.serve_advisory(request).await?)
+    fn advisory(&self, request: AdvisoryRequest) -> Answering<'_, AdvisoryReply> {
+        Box::pin(async move { Ok(self.core.serve_advisory(request).await?) })
     }
 
-    async fn advisory_lock(
+    fn advisory_lock(
         &self,
         key: AdvisoryKey,
         mode: LockMode,
         wait: LockWait,
-    ) -> Answer<bool> {
-        self.core.recover_advisory_locks(&[]).await;
-        Ok(self.core.advisory_lock(key, mode, wait, 0).await?)
+    ) -> Answering<'_, bool> {
+        Box::pin(async move {
+            self.core.recover_advisory_locks(&[]).await;
+            Ok(self.core.advisory_lock(key, mode, wait, 0).await?)
+        })
     }
 
-    async fn advisory_unlock(
+    fn advisory_unlock(
         &self,
         session: i32,
         key: AdvisoryKey,
         keep: Option<LockMode>,
-    ) -> Answer<()> {
-        self.core.recover_advisory_locks(&[session]).await;
-        self.core.advisory_unlock(session, key, keep, u64::MAX);
-        Ok(())
+    ) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.core.recover_advisory_locks(&[session]).await;
+            self.core.advisory_unlock(session, key, keep, u64::MAX);
+            Ok(())
+        })
     }
 
-    async fn keep_sessions(&self, sessions: Vec<i32>) -> Answer<()> {
-        self.core.recover_advisory_locks(&sessions).await;
-        self.core.advisory.keep(&sessions, self.core.clock.monotonic());
-        Ok(())
+    fn keep_sessions(&self, sessions: Vec<i32>) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.core.recover_advisory_locks(&sessions).await;
+            self.core.advisory.keep(&sessions, self.core.clock.monotonic());
+            Ok(())
+        })
     }
 
-    async fn end_session(&self, session: i32) -> Answer<()> {
-        self.core.recover_advisory_locks(&[session]).await;
-        self.core.advisory.end(session);
-        Ok(())
+    fn end_session(&self, session: i32) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.core.recover_advisory_locks(&[session]).await;
+            self.core.advisory.end(session);
+            Ok(())
+        })
     }
 
-    async fn lock_waits(&self) -> Answer<Vec<LockWaiter>> {
-        Ok(self.core.lock_waits())
+    fn lock_waits(&self) -> Answering<'_, Vec<LockWaiter>> {
+        Box::pin(async move { Ok(self.core.lock_waits()) })
     }
 
-    async fn held_locks(&self) -> Answer<Vec<HeldLock>> {
-        Ok(self.core.held_locks())
+    fn held_locks(&self) -> Answering<'_, Vec<HeldLock>> {
+        Box::pin(async move { Ok(self.core.held_locks()) })
     }
 
-    async fn end_wait(&self, ticket: WaitTicket, why: EndOfWait) -> Answer<()> {
-        self.core.locks.end_wait(ticket, why);
-        Ok(())
+    fn end_wait(&self, ticket: WaitTicket, why: EndOfWait) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.core.locks.end_wait(ticket, why);
+            Ok(())
+        })
     }
 
-    async fn cancel_waits(&self, session: i32) -> Answer<()> {
-        self.core.locks.end_waits_of(session);
-        Ok(())
+    fn cancel_waits(&self, session: i32) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.core.locks.end_waits_of(session);
+            Ok(())
+        })
     }
 
-    async fn write(&self, request: WriteRequest) -> Answer<WriteResponse> {
-        Ok(self.core.write(request).await?)
+    fn write(&self, request: WriteRequest) -> Answering<'_, WriteResponse> {
+        Box::pin(async move { Ok(self.core.write(request).await?) })
     }
 
-    async fn undo(&self, request: UndoRequest) -> Answer<Timestamp> {
-        Ok(self.core.undo(request).await?)
+    fn undo(&self, request: UndoRequest) -> Answering<'_, Timestamp> {
+        Box::pin(async move { Ok(self.core.undo(request).await?) })
     }
 
-    async fn commit(&self, request: CommitRequest) -> Answer<CommitResponse> {
-        Ok(self.core.commit(request).await?)
+    fn commit(&self, request: CommitRequest) -> Answering<'_, CommitResponse> {
+        Box::pin(async move { Ok(self.core.commit(request).await?) })
     }
 
-    async fn change_row(&self, request: ChangeRequest) -> Answer<ChangeResponse> {
-        Ok(self.core.change_row(request).await?)
+    fn change_row(&self, request: ChangeRequest) -> Answering<'_, ChangeResponse> {
+        Box::pin(async move { Ok(self.core.change_row(request).await?) })
     }
 
-    async fn prepare(&self, request: PrepareRequest) -> Answer<PrepareResponse> {
-        Ok(self.core.prepare(request).await?)
+    fn prepare(&self, request: PrepareRequest) -> Answering<'_, PrepareResponse> {
+        Box::pin(async move { Ok(self.core.prepare(request).await?) })
     }
 
-    async fn decide(&self, transaction: TransactionId, outcome: Outcome) -> Answer<()> {
-        Ok(self.core.decide(transaction, outcome).await?)
+    fn decide(&self, transaction: TransactionId, outcome: Outcome) -> Answering<'_, ()> {
+        Box::pin(async move { Ok(self.core.decide(transaction, outcome).await?) })
     }
 
-    async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome> {
-        // A transaction commits above its id.
-        self.outcome_since(transaction, Timestamp(transaction.0)).await
+    fn prepare_outcome_of(&self, transaction: TransactionId) -> Answering<'_, PrepareOutcome> {
+        Box::pin(async move {
+            // A transaction commits above its id.
+            self.outcome_since(transaction, Timestamp(transaction.0)).await
+        })
     }
 
-    async fn outcome_since(
+    fn outcome_since(
         &self,
         transaction: TransactionId,
         since: Timestamp,
-    ) -> Answer<PrepareOutcome> {
-        Ok(self.core.outcome_since(transaction, since).await?)
+    ) -> Answering<'_, PrepareOutcome> {
+        Box::pin(async move { Ok(self.core.outcome_since(transaction, since).await?) })
     }
 
-    async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()> {
-        self.core.participants.hear(&transactions, self.core.clock.monotonic());
-        Ok(())
+    fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.core.participants.hear(&transactions, self.core.clock.monotonic());
+            Ok(())
+        })
     }
 
-    async fn index_feed(&self, request: IndexFeedRequest) -> Answer<Timestamp> {
-        Ok(self.core.take_feed(request).await?)
+    fn index_feed(&self, request: IndexFeedRequest) -> Answering<'_, Timestamp> {
+        Box::pin(async move { Ok(self.core.take_feed(request).await?) })
     }
 
-    async fn index_fresh(
+    fn index_fresh(
         &self,
         version: CatalogVersion,
         index: Oid,
         storage: RelationId,
         at: Timestamp,
         wait_ms: u32,
-    ) -> Answer<bool> {
-        Ok(self.core.index_fresh(version, index, storage, at, wait_ms).await?)
+    ) -> Answering<'_, bool> {
+        Box::pin(
+            async move { Ok(self.core.index_fresh(version, index, storage, at, wait_ms).await?) },
+        )
     }
 
-    async fn index_lag(&self) -> Answer<Vec<IndexLag>> {
-        Ok(self.core.index_lag().await?)
+    fn index_lag(&self) -> Answering<'_, Vec<IndexLag>> {
+        Box::pin(async move { Ok(self.core.index_lag().await?) })
     }
 
-    async fn build_index(
+    fn build_index(
         &self,
         catalog_version: CatalogVersion,
         index: Oid,
-    ) -> Answer<Result<u64, WriteOutcome>> {
-        Ok(self.core.build_index(catalog_version, index).await?)
+    ) -> Answering<'_, Result<u64, WriteOutcome>> {
+        Box::pin(async move { Ok(self.core.build_index(catalog_version, index).await?) })
     }
 
-    async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply> {
-        Ok(Box::pin(self.core.handover(request)).await?)
+    fn handover(&self, request: HandoverRequest) -> Answering<'_, HandoverReply> {
+        Box::pin(async move { Ok(Box::pin(self.core.handover(request)).await?) })
     }
 
-    async fn maintenance(&self, request: MaintenanceRequest) -> Answer<MaintenanceReply> {
-        Ok(Box::pin(self.core.maintenance(request)).await?)
+    fn maintenance(&self, request: MaintenanceRequest) -> Answering<'_, MaintenanceReply> {
+        Box::pin(async move { Ok(Box::pin(self.core.maintenance(request)).await?) })
     }
 
-    async fn sizes(
+    fn sizes(
         &self,
         partitions: Vec<(RelationId, PartitionId)>,
-    ) -> Answer<Vec<PartitionSize>> {
-        Ok(crate::sizes::count::sizes(&self.core, partitions).await)
+    ) -> Answering<'_, Vec<PartitionSize>> {
+        Box::pin(async move { Ok(crate::sizes::count::sizes(&self.core, partitions).await) })
     }
 
-    async fn maintain(&self, task: StorageTask) -> Answer<()> {
-        self.core.maintain(task).await
+    fn maintain(&self, task: StorageTask) -> Answering<'_, ()> {
+        Box::pin(async move { self.core.maintain(task).await })
     }
 }

@@ -21,10 +21,10 @@ use crate::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use crate::reads::{ReadRequest, ReadResponse};
 use crate::row_change::{ChangeRequest, ChangeResponse};
 use crate::worker_api::{
-    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
-    IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
-    PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse, ReadContext,
-    StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    Answer, Answering, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest,
+    GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome,
+    PartitionSize, PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
+    ReadContext, StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
 };
 
 /// Carries out calls that are given as values.
@@ -72,16 +72,17 @@ macro_rules! calls {
             }
         }
 
-        #[async_trait]
         impl<T: Caller<$call, $reply> + $streams> $api for ByValue<T> {
-            $(async fn $method(&self, $($argument: $type),*) -> Answer<$answer> {
-                match self.0.call($call::$variant { $($argument),* }).await? {
-                    $reply::$variant(answer) => Ok(answer),
-                    _ => {
-                        let message = concat!("not an answer to ", stringify!($method));
-                        Err(RpcError::Decode(message.to_owned()).into())
+            $(fn $method(&self, $($argument: $type),*) -> Answering<'_, $answer> {
+                Box::pin(async move {
+                    match self.0.call($call::$variant { $($argument),* }).await? {
+                        $reply::$variant(answer) => Ok(answer),
+                        _ => {
+                            let message = concat!("not an answer to ", stringify!($method));
+                            Err(RpcError::Decode(message.to_owned()).into())
+                        }
                     }
-                }
+                })
             })*
 
             $($other)*
@@ -148,8 +149,8 @@ calls! {
     #[serde(rename = "Upkeep")]
     Maintenance maintenance(request: MaintenanceRequest) -> MaintenanceReply;
     =>
-    async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
-        self.0.fragment(request).await
+    fn fragment(&self, request: FragmentRequest) -> Answering<'_, BatchStream> {
+        self.0.fragment(request)
     }
 }
 
@@ -176,8 +177,8 @@ calls! {
     ExchangeDecisions exchange_decisions(group: GroupId, up_to: Timestamp, undecided: Undecided)
         -> Decisions;
     =>
-    async fn watch(&self) -> Answer<UpdateStream> {
-        self.0.watch().await
+    fn watch(&self) -> Answering<'_, UpdateStream> {
+        self.0.watch()
     }
 }
 

@@ -6,14 +6,13 @@ use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, LogPosition, Oid, Timestamp, TransactionId, WorkerId};
 use futures::Stream;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::{CatalogPosition, ClusterId, NodeId, RunId};
-use crate::worker_api::Answer;
+use crate::worker_api::{Answer, Answering};
 
 /// A worker announces itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -187,20 +186,19 @@ pub type UpdateStream = Pin<Box<dyn Stream<Item = Answer<CatalogUpdate>> + Send>
 
 /// What the catalog does. Two implementations: the catalog service itself, and the route to it
 /// ([`crate::route`]).
-#[async_trait]
 pub trait CatalogApi: Send + Sync {
     /// Makes one change (a serialised list that takes effect as a whole), if it can; `base` is the
     /// version that the proposer had seen.
-    async fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answer<CatalogVersion>;
+    fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answering<'_, CatalogVersion>;
     /// Watches the state.
-    async fn watch(&self) -> Answer<UpdateStream>;
+    fn watch(&self) -> Answering<'_, UpdateStream>;
     /// Takes `count` timestamps, above all that were given before: the first of a run of
     /// consecutive ones.
-    async fn timestamps(&self, count: u32) -> Answer<Timestamp>;
+    fn timestamps(&self, count: u32) -> Answering<'_, Timestamp>;
     /// Reads the oracle's clock. Only a leader with a lease has a reading, and only for other
     /// processes. Since protocol 8.
-    async fn read_clock(&self) -> Answer<Option<ClockReading>> {
-        Ok(None)
+    fn read_clock(&self) -> Answering<'_, Option<ClockReading>> {
+        Box::pin(async move { Ok(None) })
     }
     /// Whether its calls are function calls, so that nothing is gained by batching them.
     fn is_in_process(&self) -> bool {
@@ -208,62 +206,62 @@ pub trait CatalogApi: Send + Sync {
     }
     /// Reserves `count` ids (oids, relation ids and partition ids come from one counter): the first
     /// of a run.
-    async fn allocate_ids(&self, count: u32) -> Answer<u64>;
+    fn allocate_ids(&self, count: u32) -> Answering<'_, u64>;
     /// Reserves `count` numbers for sessions, from a counter of their own: the first of a run.
-    async fn allocate_session_numbers(&self, count: u32) -> Answer<u64>;
+    fn allocate_session_numbers(&self, count: u32) -> Answering<'_, u64>;
     /// Asks something of a sequence; what is handed out is durable as such before it is answered.
-    async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer>;
+    fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answering<'_, SequenceAnswer>;
     /// Registers a worker, unless its directory is not the one that the cluster expects (55000).
-    async fn register(&self, request: Box<RegisterRequest>) -> Answer<Registration>;
+    fn register(&self, request: Box<RegisterRequest>) -> Answering<'_, Registration>;
     /// A worker is alive; one that is not heard of is marked down. 55000 notifies a worker that it
     /// must stop.
-    async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()>;
+    fn heartbeat(&self, heartbeat: Heartbeat) -> Answering<'_, ()>;
     /// A leader reports the members of its group, after it has seen that epoch of the wanted
     /// replicas.
-    async fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answer<()>;
+    fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answering<'_, ()>;
 
     /// Declares a worker gone for good, unless a group would be lost with it. Its replicas are
     /// rebuilt elsewhere.
-    async fn remove_worker(&self, worker: WorkerId) -> Answer<CatalogVersion>;
+    fn remove_worker(&self, worker: WorkerId) -> Answering<'_, CatalogVersion>;
 
     /// A coordinator is alive, and listens for others at this address (empty: it shares the
     /// catalog's process). One that is not heard of is forgotten, with what its open transactions
     /// have in the catalog.
-    async fn coordinator_alive(&self, name: String, address: String) -> Answer<()>;
+    fn coordinator_alive(&self, name: String, address: String) -> Answering<'_, ()>;
     /// The same, and the coordinator has `seen` a version and asks for a lease. Since protocol 6.
-    async fn renew_schema_lease(
+    fn renew_schema_lease(
         &self,
         name: String,
         address: String,
         seen: CatalogVersion,
-    ) -> Answer<LeaseGrant>;
+    ) -> Answering<'_, LeaseGrant>;
     /// Waits until every coordinator has seen a version or lost its lease, for
     /// [`SCHEMA_LEASE_WAIT`] at most. Since protocol 6.
-    async fn await_schema_leases(&self, version: CatalogVersion) -> Answer<()>;
+    fn await_schema_leases(&self, version: CatalogVersion) -> Answering<'_, ()>;
     /// Reports that every prepare of a group below `up_to` has its decision there; learns the same
     /// of all groups that have reported since the catalog began. A group that has committed below
     /// them all needs to remember that no more. A closed group reports [`Timestamp::MAX`] once it
     /// will never prepare again. Since protocol 17 the answer includes [`GroupId::CATALOG`], with a
     /// timestamp below which no commit still has prepared schema changes.
-    async fn prepares_decided(
+    fn prepares_decided(
         &self,
         group: GroupId,
         up_to: Timestamp,
-    ) -> Answer<Vec<(GroupId, Timestamp)>>;
+    ) -> Answering<'_, Vec<(GroupId, Timestamp)>>;
     /// The same with the prepares that hold `up_to` back, so that one of them does not make the
     /// groups remember all later commits. Since protocol 17.
-    async fn exchange_decisions(
+    fn exchange_decisions(
         &self,
         group: GroupId,
         up_to: Timestamp,
         undecided: Undecided,
-    ) -> Answer<Decisions>;
+    ) -> Answering<'_, Decisions>;
 
     /// Reports the oldest snapshot that a node still reads, and learns the oldest in the cluster:
     /// what is older may go.
-    async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp>;
+    fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answering<'_, Timestamp>;
 
     /// Carries out a step of a backup or a restore; `catalog::backup` owns the form of call and
     /// answer. Since protocol 5.
-    async fn backup(&self, call: Bytes) -> Answer<Bytes>;
+    fn backup(&self, call: Bytes) -> Answering<'_, Bytes>;
 }

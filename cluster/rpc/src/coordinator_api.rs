@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::locks::{AdvisoryKey, LockMode};
 use crate::statistics::{Statistics, StatisticsCall};
-use crate::worker_api::Answer;
+use crate::worker_api::Answering;
 
 /// What a session does, as `pg_stat_activity` names it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -147,28 +147,27 @@ pub struct SessionLock {
 
 /// What a coordinator does. Two implementations: the coordinator itself, and the client over the
 /// network.
-#[async_trait]
 pub trait CoordinatorApi: Send + Sync {
     /// Its sessions.
-    async fn sessions(&self) -> Answer<Vec<SessionInfo>>;
+    fn sessions(&self) -> Answering<'_, Vec<SessionInfo>>;
     /// The same, once it knows this version of the catalog: what the version forbids to new
     /// sessions, later ones obey.
-    async fn sessions_at(&self, version: CatalogVersion) -> Answer<Vec<SessionInfo>>;
+    fn sessions_at(&self, version: CatalogVersion) -> Answering<'_, Vec<SessionInfo>>;
     /// Hands over what transactions of the coordinator `from` have notified, in order. Those that
     /// it has already are passed over.
-    async fn notify(&self, from: String, notified: Vec<Notified>) -> Answer<()>;
+    fn notify(&self, from: String, notified: Vec<Notified>) -> Answering<'_, ()>;
     /// Ends a session's statement, or the session; answers whether it is a session of this
     /// coordinator.
-    async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool>;
+    fn end_session(&self, pid: i32, end: SessionEnd) -> Answering<'_, bool>;
     /// The advisory locks of its sessions, for a worker that has restarted. A grant of the worker's
     /// earlier run that arrives later is asked for again.
-    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>>;
+    fn advisory_locks(&self) -> Answering<'_, Vec<SessionLock>>;
     /// A client's cancel request; one with a wrong secret does nothing, as in PostgreSQL.
-    async fn cancel(&self, pid: i32, secret: i32) -> Answer<()>;
+    fn cancel(&self, pid: i32, secret: i32) -> Answering<'_, ()>;
     /// The statements that it has run often. Since protocol 4.
-    async fn statements(&self) -> Answer<Vec<StatementInfo>>;
+    fn statements(&self) -> Answering<'_, Vec<StatementInfo>>;
     /// Reads or resets what it has counted. Since protocol 5.
-    async fn statistics(&self, call: StatisticsCall) -> Answer<Statistics>;
+    fn statistics(&self, call: StatisticsCall) -> Answering<'_, Statistics>;
 }
 
 /// A coordinator of another process.

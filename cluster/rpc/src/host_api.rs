@@ -9,7 +9,6 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use common::ids::{GroupId, ReplicaId, Timestamp, WorkerId};
 use common::sqlstate::SqlState;
@@ -20,7 +19,7 @@ use crate::catalog_api::UpdateStream;
 use crate::coordinator_api::RemoteCoordinator;
 use crate::error::RpcError;
 use crate::identity::{CatalogPosition, RunId};
-use crate::worker_api::{Answer, BatchStream, FragmentRequest};
+use crate::worker_api::{Answer, Answering, BatchStream, FragmentRequest};
 
 /// How long a replica waits to become the leader before it answers [`HostApi::await_leader`].
 pub const LEADER_POLL: Duration = Duration::from_millis(200);
@@ -178,36 +177,35 @@ pub struct Rumour {
 }
 
 /// What a host does. Two implementations: the host itself, and the client over the network.
-#[async_trait]
 pub trait HostApi: Send + Sync + Debug {
     /// Carries out a call as a group's leader, or a read that allows it as a follower.
-    async fn call(&self, to: Addressee, call: WorkerCall) -> Answer<WorkerReply>;
+    fn call(&self, to: Addressee, call: WorkerCall) -> Answering<'_, WorkerReply>;
 
     /// Likewise for a fragment.
-    async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream>;
+    fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answering<'_, BatchStream>;
 
     /// Carries out a call as the catalog's leader.
-    async fn call_catalog(
+    fn call_catalog(
         &self,
         context: CatalogContext,
         call: CatalogCall,
-    ) -> Answer<CatalogReply>;
+    ) -> Answering<'_, CatalogReply>;
 
     /// Watches the catalog for as long as the host leads it.
-    async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream>;
+    fn watch_catalog(&self, context: CatalogContext) -> Answering<'_, UpdateStream>;
 
     /// Answers as soon as the host leads the group. A replica that does not answers after
     /// [`LEADER_POLL`], a host without one at once.
-    async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply>;
+    fn await_leader(&self, group: GroupId) -> Answering<'_, LeaderReply>;
 
     /// The state of the replicas of that worker.
-    async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>>;
+    fn replicas(&self, worker: WorkerId) -> Answering<'_, Vec<ReplicaStatus>>;
 
     /// Delivers a message to a replica, and returns its answer.
-    async fn deliver(&self, message: ReplicaMessage) -> Answer<Bytes>;
+    fn deliver(&self, message: ReplicaMessage) -> Answering<'_, Bytes>;
 
     /// Carries out a call of another node. Only [`PeerCall::Rumours`] is answered with any.
-    async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>>;
+    fn peer(&self, call: PeerCall) -> Answering<'_, Vec<Rumour>>;
 }
 
 /// Reaches hosts. Two implementations: the network, and its simulation.

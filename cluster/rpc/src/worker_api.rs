@@ -50,7 +50,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
-use async_trait::async_trait;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{
@@ -58,6 +57,7 @@ use common::ids::{
     TransactionId,
 };
 use futures::Stream;
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 pub use telemetry::tally::RowsRead;
 
@@ -71,6 +71,10 @@ use crate::row_change::{ChangeRequest, ChangeResponse};
 
 /// The answer to a call: an error is what the client may see.
 pub type Answer<T> = Result<T, Report>;
+
+/// A call in progress. Traits that a whole node implements return it instead of using
+/// `async_trait`, whose lifetime bounds make the compiler prove the node `Sync` again and again.
+pub type Answering<'a, T> = BoxFuture<'a, Answer<T>>;
 
 /// Batches as they come; dropping the stream cancels the work that produces them.
 pub type BatchStream = Pin<Box<dyn Stream<Item = Answer<RecordBatch>> + Send>>;
@@ -598,7 +602,6 @@ pub enum StorageTask {
 
 /// What a group's leader does. Two implementations: the leader itself, and the route to it
 /// ([`crate::route`]).
-#[async_trait]
 pub trait WorkerApi: Send + Sync {
     /// How far the group's commits are, if that is known without a message.
     fn commit_progress(&self) -> Option<CommitProgress> {
@@ -606,106 +609,112 @@ pub trait WorkerApi: Send + Sync {
     }
 
     /// Reads rows by key; one answer for each key, in order.
-    async fn get(&self, request: GetRequest) -> Answer<Vec<Option<FoundRow>>>;
+    fn get(&self, request: GetRequest) -> Answering<'_, Vec<Option<FoundRow>>>;
     /// A short scan.
-    async fn range(&self, request: RangeRequest) -> Answer<RangeResponse>;
+    fn range(&self, request: RangeRequest) -> Answering<'_, RangeResponse>;
     /// Many lookups in one table or index. Protocol 4.
-    async fn read(&self, request: ReadRequest) -> Answer<ReadResponse>;
+    fn read(&self, request: ReadRequest) -> Answering<'_, ReadResponse>;
     /// Runs a fragment.
-    async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream>;
+    fn fragment(&self, request: FragmentRequest) -> Answering<'_, BatchStream>;
     /// Locks rows.
-    async fn lock(&self, request: LockRequest) -> Answer<Vec<LockedRow>>;
+    fn lock(&self, request: LockRequest) -> Answering<'_, Vec<LockedRow>>;
     /// Locks rows, and admits the transaction as a writer of their partition, as a write does:
     /// schema changes, LOCK TABLE and index builds wait for it. Since protocol 4.
-    async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>>;
+    fn lock_to_write(&self, request: LockRequest) -> Answering<'_, Vec<LockedRow>>;
     /// Coordinators of protocol 16 send this for [`Self::lock_to_write`] without keys. They get a
     /// lease of 0 ms, which is none; see `worker::txn::legacy`.
-    async fn admit(&self, request: LockRequest, _lease_ms: u32) -> Answer<u32> {
-        self.lock_to_write(request).await.map(|_| 0)
+    fn admit(&self, request: LockRequest, _lease_ms: u32) -> Answering<'_, u32> {
+        Box::pin(async move { self.lock_to_write(request).await.map(|_| 0) })
     }
     /// Locks a table until the transaction ends, against what others do at this group.
-    async fn lock_table(&self, request: LockTableRequest) -> Answer<()>;
+    fn lock_table(&self, request: LockTableRequest) -> Answering<'_, ()>;
     /// Takes, releases or renews advisory locks. Since protocol 17; older nodes use the next three
     /// calls instead.
-    async fn advisory(&self, request: AdvisoryRequest) -> Answer<AdvisoryReply>;
+    fn advisory(&self, request: AdvisoryRequest) -> Answering<'_, AdvisoryReply>;
     /// Locks an advisory key for the session that `wait` names; answers whether it has it (a wait
     /// with a limit of its own is an error when it ends, one that does not wait is `false`).
-    async fn advisory_lock(&self, key: AdvisoryKey, mode: LockMode, wait: LockWait)
-    -> Answer<bool>;
+    fn advisory_lock(
+        &self,
+        key: AdvisoryKey,
+        mode: LockMode,
+        wait: LockWait,
+    ) -> Answering<'_, bool>;
     /// Leaves a session nothing but `keep` of its lock of an advisory key.
-    async fn advisory_unlock(
+    fn advisory_unlock(
         &self,
         session: i32,
         key: AdvisoryKey,
         keep: Option<LockMode>,
-    ) -> Answer<()>;
+    ) -> Answering<'_, ()>;
     /// Keeps the advisory locks of sessions; those of one that is not heard of for a while go.
-    async fn keep_sessions(&self, sessions: Vec<i32>) -> Answer<()>;
+    fn keep_sessions(&self, sessions: Vec<i32>) -> Answering<'_, ()>;
     /// A session has ended: its advisory locks go.
-    async fn end_session(&self, session: i32) -> Answer<()>;
+    fn end_session(&self, session: i32) -> Answering<'_, ()>;
     /// Everybody who waits for a lock here.
-    async fn lock_waits(&self) -> Answer<Vec<LockWaiter>>;
+    fn lock_waits(&self) -> Answering<'_, Vec<LockWaiter>>;
     /// The tables and advisory keys that are locked here.
-    async fn held_locks(&self) -> Answer<Vec<HeldLock>>;
+    fn held_locks(&self) -> Answering<'_, Vec<HeldLock>>;
     /// Ends one wait, unless it is over.
-    async fn end_wait(&self, ticket: WaitTicket, why: EndOfWait) -> Answer<()>;
+    fn end_wait(&self, ticket: WaitTicket, why: EndOfWait) -> Answering<'_, ()>;
     /// Ends the waits of a session whose statement is cancelled.
-    async fn cancel_waits(&self, session: i32) -> Answer<()>;
+    fn cancel_waits(&self, session: i32) -> Answering<'_, ()>;
     /// Writes provisionally.
-    async fn write(&self, request: WriteRequest) -> Answer<WriteResponse>;
+    fn write(&self, request: WriteRequest) -> Answering<'_, WriteResponse>;
     /// Voids a transaction's latest writes; answers a timestamp above theirs and below those of all
     /// later ones.
-    async fn undo(&self, request: UndoRequest) -> Answer<Timestamp>;
+    fn undo(&self, request: UndoRequest) -> Answering<'_, Timestamp>;
     /// Commits on this group alone.
-    async fn commit(&self, request: CommitRequest) -> Answer<CommitResponse>;
+    fn commit(&self, request: CommitRequest) -> Answering<'_, CommitResponse>;
     /// As [`Self::lock_to_write`] and then [`Self::commit`], with the new row computed here. Since
     /// protocol 8.
-    async fn change_row(&self, request: ChangeRequest) -> Answer<ChangeResponse>;
+    fn change_row(&self, request: ChangeRequest) -> Answering<'_, ChangeResponse>;
     /// Prepares a transaction.
-    async fn prepare(&self, request: PrepareRequest) -> Answer<PrepareResponse>;
+    fn prepare(&self, request: PrepareRequest) -> Answering<'_, PrepareResponse>;
     /// Ends a transaction here and frees its locks; of an unknown transaction, does nothing.
-    async fn decide(&self, transaction: TransactionId, outcome: Outcome) -> Answer<()>;
+    fn decide(&self, transaction: TransactionId, outcome: Outcome) -> Answering<'_, ()>;
     /// Returns the prepare outcome, or forbids the prepare.
-    async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome>;
+    fn prepare_outcome_of(&self, transaction: TransactionId) -> Answering<'_, PrepareOutcome>;
     /// The same for a caller who knows that no commit of the transaction is below `since`, or can
     /// have been forgotten ([`Timestamp::MAX`]). Since protocol 17.
-    async fn outcome_since(
+    fn outcome_since(
         &self,
         transaction: TransactionId,
         since: Timestamp,
-    ) -> Answer<PrepareOutcome>;
+    ) -> Answering<'_, PrepareOutcome>;
     /// Keeps a transaction's participant alive; one that is not heard of for a while is aborted.
-    async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()>;
+    fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answering<'_, ()>;
     /// Takes a batch of an asynchronous index's changes; answers the watermark that is durable now.
-    async fn index_feed(&self, request: IndexFeedRequest) -> Answer<Timestamp>;
+    fn index_feed(&self, request: IndexFeedRequest) -> Answering<'_, Timestamp>;
     /// Waits until the index partitions that this group owns have seen every source up to `at`, at
     /// most `wait_ms`; answers whether they have. The answer is about the entries in `storage`: it
     /// is `false` once the index has another key space.
-    async fn index_fresh(
+    fn index_fresh(
         &self,
         version: CatalogVersion,
         index: Oid,
         storage: RelationId,
         at: Timestamp,
         wait_ms: u32,
-    ) -> Answer<bool>;
+    ) -> Answering<'_, bool>;
     /// How far asynchronous indexes are behind the partitions that this group owns.
-    async fn index_lag(&self) -> Answer<Vec<IndexLag>>;
+    fn index_lag(&self) -> Answering<'_, Vec<IndexLag>>;
     /// Builds a new local index over the rows of the partitions that this group owns (idempotent);
     /// answers the number of entries, or the duplicate that a unique index met.
-    async fn build_index(
+    fn build_index(
         &self,
         catalog_version: CatalogVersion,
         index: Oid,
-    ) -> Answer<Result<u64, WriteOutcome>>;
+    ) -> Answering<'_, Result<u64, WriteOutcome>>;
     /// Takes part in a move, split or merge of partitions.
-    async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply>;
+    fn handover(&self, request: HandoverRequest) -> Answering<'_, HandoverReply>;
 
     /// Reports, checks or waits for the maintenance of the group's tables.
-    async fn maintenance(&self, request: MaintenanceRequest) -> Answer<MaintenanceReply>;
+    fn maintenance(&self, request: MaintenanceRequest) -> Answering<'_, MaintenanceReply>;
     /// Sizes of partitions (estimates). A local index is named with a partition of its table.
-    async fn sizes(&self, partitions: Vec<(RelationId, PartitionId)>)
-    -> Answer<Vec<PartitionSize>>;
+    fn sizes(
+        &self,
+        partitions: Vec<(RelationId, PartitionId)>,
+    ) -> Answering<'_, Vec<PartitionSize>>;
     /// Carries out a task on the group's disk, and returns when it is done.
-    async fn maintain(&self, task: StorageTask) -> Answer<()>;
+    fn maintain(&self, task: StorageTask) -> Answering<'_, ()>;
 }

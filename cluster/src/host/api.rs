@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{GroupId, WorkerId};
@@ -16,7 +15,7 @@ use rpc::host_api::{
     self, Addressee, CatalogContext, HostApi, LeaderReply, MemberStatus, PeerCall, ReplicaMessage,
     ReplicaStatus, Rumour,
 };
-use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
+use rpc::worker_api::{Answer, Answering, BatchStream, FragmentRequest};
 
 use super::Host;
 use crate::catalog_slot::CatalogSlot;
@@ -86,109 +85,122 @@ impl Host {
     }
 }
 
-#[async_trait]
 impl HostApi for Host {
-    async fn call(&self, to: Addressee, call: WorkerCall) -> Answer<WorkerReply> {
-        self.group(to)?.call(call).await
+    fn call(&self, to: Addressee, call: WorkerCall) -> Answering<'_, WorkerReply> {
+        Box::pin(async move { self.group(to)?.call(call).await })
     }
 
-    async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
-        self.group(to)?.fragment(request).await
+    fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answering<'_, BatchStream> {
+        Box::pin(async move { self.group(to)?.fragment(request).await })
     }
 
-    async fn call_catalog(
+    fn call_catalog(
         &self,
         context: CatalogContext,
         call: CatalogCall,
-    ) -> Answer<CatalogReply> {
-        self.catalog_slot()?.call(context, call).await
+    ) -> Answering<'_, CatalogReply> {
+        Box::pin(async move { self.catalog_slot()?.call(context, call).await })
     }
 
-    async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream> {
-        self.catalog_slot()?.watch(context).await
+    fn watch_catalog(&self, context: CatalogContext) -> Answering<'_, UpdateStream> {
+        Box::pin(async move { self.catalog_slot()?.watch(context).await })
     }
 
-    async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
-        if group != GroupId::CATALOG {
-            let Some(slot) = self.groups.load().get(&group).cloned() else {
-                return Ok(LeaderReply::default());
-            };
-            return Ok(LeaderReply {
-                is_leader: slot.leader_slot.await_serving().await,
-                worker: self.id(),
-                ..LeaderReply::default()
-            });
-        }
-        let is_leader = match self.catalog.load_full() {
-            Some(slot) => slot.leader_slot.await_serving().await,
-            None => false,
-        };
-        // Until it has joined, only its own copy may have heard where the others have gone.
-        let known = match self.context() {
-            _ if is_leader => Vec::new(),
-            Some(context) => context.view.route.0.addresses(),
-            None => {
-                let replica = self.catalog.load().as_ref().and_then(|slot| slot.replica.get());
-                replica.map(|replica| replica.moved_members()).unwrap_or_default()
+    fn await_leader(&self, group: GroupId) -> Answering<'_, LeaderReply> {
+        Box::pin(async move {
+            if group != GroupId::CATALOG {
+                let Some(slot) = self.groups.load().get(&group).cloned() else {
+                    return Ok(LeaderReply::default());
+                };
+                return Ok(LeaderReply {
+                    is_leader: slot.leader_slot.await_serving().await,
+                    worker: self.id(),
+                    ..LeaderReply::default()
+                });
             }
-        };
-        Ok(LeaderReply {
-            is_leader,
-            worker: self.id(),
-            catalog_addresses: known
-                .into_iter()
-                .filter(|address| address != super::OWN_ADDRESS)
-                .collect(),
+            let is_leader = match self.catalog.load_full() {
+                Some(slot) => slot.leader_slot.await_serving().await,
+                None => false,
+            };
+            // Until it has joined, only its own copy may have heard where the others have gone.
+            let known = match self.context() {
+                _ if is_leader => Vec::new(),
+                Some(context) => context.view.route.0.addresses(),
+                None => {
+                    let replica = self.catalog.load().as_ref().and_then(|slot| slot.replica.get());
+                    replica.map(|replica| replica.moved_members()).unwrap_or_default()
+                }
+            };
+            Ok(LeaderReply {
+                is_leader,
+                worker: self.id(),
+                catalog_addresses: known
+                    .into_iter()
+                    .filter(|address| address != super::OWN_ADDRESS)
+                    .collect(),
+            })
         })
     }
 
-    async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
-        if self.id() != Some(worker) {
-            return Err(self.misaddressed(format_args!("worker {worker}")));
-        }
-        let (catalog, groups) = (self.catalog.load(), self.groups.load());
-        let catalog = catalog.iter().map(|slot| {
-            self.status(worker, slot.key, slot.leader_slot.is_serving(), &slot.replica)
-        });
-        Ok(catalog
-            .chain(groups.values().map(|slot| {
+    fn replicas(&self, worker: WorkerId) -> Answering<'_, Vec<ReplicaStatus>> {
+        Box::pin(async move {
+            if self.id() != Some(worker) {
+                return Err(self.misaddressed(format_args!("worker {worker}")));
+            }
+            let (catalog, groups) = (self.catalog.load(), self.groups.load());
+            let catalog = catalog.iter().map(|slot| {
                 self.status(worker, slot.key, slot.leader_slot.is_serving(), &slot.replica)
-            }))
-            .collect())
+            });
+            Ok(catalog
+                .chain(groups.values().map(|slot| {
+                    self.status(worker, slot.key, slot.leader_slot.is_serving(), &slot.replica)
+                }))
+                .collect())
+        })
     }
 
-    async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>> {
-        match call {
-            PeerCall::Gossip(message) => {
-                self.reachability.note_call();
-                _ = self.gossip.get().map(|inbox| inbox.try_send(message));
+    fn peer(&self, call: PeerCall) -> Answering<'_, Vec<Rumour>> {
+        Box::pin(async move {
+            match call {
+                PeerCall::Gossip(message) => {
+                    self.reachability.note_call();
+                    _ = self.gossip.get().map(|inbox| inbox.try_send(message));
+                }
+                PeerCall::CallBack { address, run, wait_ms } => {
+                    self.call_back(&address, run, Duration::from_millis(wait_ms)).await?;
+                }
+                PeerCall::Identify(run) => self.reachability.identify(run)?,
+                PeerCall::Rumours => {
+                    return Ok(self
+                        .context()
+                        .map(|context| context.view.rumours.load().to_vec())
+                        .unwrap_or_default());
+                }
+                PeerCall::Close { group, at } => {
+                    let slot = self
+                        .groups
+                        .load()
+                        .get(&group)
+                        .cloned()
+                        .ok_or(RpcError::NotLeader(group))?;
+                    slot.close(at).await?;
+                }
             }
-            PeerCall::CallBack { address, run, wait_ms } => {
-                self.call_back(&address, run, Duration::from_millis(wait_ms)).await?;
-            }
-            PeerCall::Identify(run) => self.reachability.identify(run)?,
-            PeerCall::Rumours => {
-                return Ok(self
-                    .context()
-                    .map(|context| context.view.rumours.load().to_vec())
-                    .unwrap_or_default());
-            }
-            PeerCall::Close { group, at } => {
-                let slot =
-                    self.groups.load().get(&group).cloned().ok_or(RpcError::NotLeader(group))?;
-                slot.close(at).await?;
-            }
-        }
-        Ok(Vec::new())
+            Ok(Vec::new())
+        })
     }
 
-    async fn deliver(&self, ReplicaMessage { group, to, body }: ReplicaMessage) -> Answer<Bytes> {
-        self.reachability.note_call();
-        let replica = match group {
-            GroupId::CATALOG => self.catalog.load().as_ref().and_then(|slot| slot.replica.get()),
-            _ => self.groups.load().get(&group).and_then(|slot| slot.replica.get()),
-        };
-        let replica = replica.filter(|replica| replica.key().id == to || to == ANY_REPLICA);
-        replica.ok_or(RpcError::NotLeader(group))?.handle(&body).await
+    fn deliver(&self, ReplicaMessage { group, to, body }: ReplicaMessage) -> Answering<'_, Bytes> {
+        Box::pin(async move {
+            self.reachability.note_call();
+            let replica = match group {
+                GroupId::CATALOG => {
+                    self.catalog.load().as_ref().and_then(|slot| slot.replica.get())
+                }
+                _ => self.groups.load().get(&group).and_then(|slot| slot.replica.get()),
+            };
+            let replica = replica.filter(|replica| replica.key().id == to || to == ANY_REPLICA);
+            replica.ok_or(RpcError::NotLeader(group))?.handle(&body).await
+        })
     }
 }

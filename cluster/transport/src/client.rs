@@ -27,7 +27,7 @@ use rpc::host_api::{
     Rumour, Transport,
 };
 use rpc::statistics::{Statistics, StatisticsCall};
-use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
+use rpc::worker_api::{Answer, Answering, BatchStream, FragmentRequest};
 
 /// Connections to addresses that nobody uses are closed once there are this many.
 const CONNECTIONS_KEPT: usize = 256;
@@ -88,56 +88,72 @@ impl Transport for NetworkTransport {
 #[derive(Debug)]
 struct HostClient(Connection);
 
-#[async_trait]
 impl HostApi for HostClient {
-    async fn call(&self, to: Addressee, call: WorkerCall) -> Answer<WorkerReply> {
-        self.0.call(Peer::Worker(to.worker), Lane::Calls, &Call::Worker { to, call }).await
+    fn call(&self, to: Addressee, call: WorkerCall) -> Answering<'_, WorkerReply> {
+        Box::pin(async move {
+            self.0.call(Peer::Worker(to.worker), Lane::Calls, &Call::Worker { to, call }).await
+        })
     }
 
-    async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
-        let (peer, connection) = (Peer::Worker(to.worker), self.0.clone());
-        let rows_read = request.rows_read.clone();
-        let envelopes = connection
-            .stream(peer, &StreamCall::Fragment { to, fragment: EncodedFragment::new(request)? })
-            .await?;
-        let envelopes = envelopes.inspect_ok(move |envelope| rows_read.add(envelope.rows_read));
-        Ok(batches::decode(envelopes.map_err(move |status| connection.failed(peer, &status))))
+    fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answering<'_, BatchStream> {
+        Box::pin(async move {
+            let (peer, connection) = (Peer::Worker(to.worker), self.0.clone());
+            let rows_read = request.rows_read.clone();
+            let envelopes = connection
+                .stream(
+                    peer,
+                    &StreamCall::Fragment { to, fragment: EncodedFragment::new(request)? },
+                )
+                .await?;
+            let envelopes = envelopes.inspect_ok(move |envelope| rows_read.add(envelope.rows_read));
+            Ok(batches::decode(envelopes.map_err(move |status| connection.failed(peer, &status))))
+        })
     }
 
-    async fn call_catalog(
+    fn call_catalog(
         &self,
         context: CatalogContext,
         call: CatalogCall,
-    ) -> Answer<CatalogReply> {
-        self.0.call(Peer::Catalog, Lane::Calls, &Call::Catalog { context, call }).await
+    ) -> Answering<'_, CatalogReply> {
+        Box::pin(async move {
+            self.0.call(Peer::Catalog, Lane::Calls, &Call::Catalog { context, call }).await
+        })
     }
 
-    async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream> {
-        let connection = self.0.clone();
-        let envelopes = connection.stream(Peer::Catalog, &StreamCall::Watch(context)).await?;
-        Ok(envelopes
-            .map(move |item| {
-                item.map_err(|status| connection.failed(Peer::Catalog, &status))
-                    .and_then(Envelope::open_value)
-            })
-            .boxed())
+    fn watch_catalog(&self, context: CatalogContext) -> Answering<'_, UpdateStream> {
+        Box::pin(async move {
+            let connection = self.0.clone();
+            let envelopes = connection.stream(Peer::Catalog, &StreamCall::Watch(context)).await?;
+            Ok(envelopes
+                .map(move |item| {
+                    item.map_err(|status| connection.failed(Peer::Catalog, &status))
+                        .and_then(Envelope::open_value)
+                })
+                .boxed())
+        })
     }
 
-    async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
-        self.0.call(Peer::Host, Lane::Raft, &Call::AwaitLeader(group)).await
+    fn await_leader(&self, group: GroupId) -> Answering<'_, LeaderReply> {
+        Box::pin(
+            async move { self.0.call(Peer::Host, Lane::Raft, &Call::AwaitLeader(group)).await },
+        )
     }
 
-    async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
-        self.0.call(Peer::Worker(worker), Lane::Calls, &Call::Replicas(worker)).await
+    fn replicas(&self, worker: WorkerId) -> Answering<'_, Vec<ReplicaStatus>> {
+        Box::pin(async move {
+            self.0.call(Peer::Worker(worker), Lane::Calls, &Call::Replicas(worker)).await
+        })
     }
 
-    async fn deliver(&self, message: ReplicaMessage) -> Answer<Bytes> {
-        let lane = if message.body.len() > BULK_BYTES { Lane::Bulk } else { Lane::Raft };
-        self.0.call(Peer::Host, lane, &Call::Deliver(message)).await
+    fn deliver(&self, message: ReplicaMessage) -> Answering<'_, Bytes> {
+        Box::pin(async move {
+            let lane = if message.body.len() > BULK_BYTES { Lane::Bulk } else { Lane::Raft };
+            self.0.call(Peer::Host, lane, &Call::Deliver(message)).await
+        })
     }
 
-    async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>> {
-        self.0.call(Peer::Host, Lane::Raft, &Call::Peer(call)).await
+    fn peer(&self, call: PeerCall) -> Answering<'_, Vec<Rumour>> {
+        Box::pin(async move { self.0.call(Peer::Host, Lane::Raft, &Call::Peer(call)).await })
     }
 }
 
@@ -180,37 +196,36 @@ impl CoordinatorClient {
     }
 }
 
-#[async_trait]
 impl CoordinatorApi for CoordinatorClient {
-    async fn sessions(&self) -> Answer<Vec<SessionInfo>> {
-        self.call(CoordinatorCall::Sessions).await
+    fn sessions(&self) -> Answering<'_, Vec<SessionInfo>> {
+        Box::pin(async move { self.call(CoordinatorCall::Sessions).await })
     }
 
-    async fn sessions_at(&self, version: CatalogVersion) -> Answer<Vec<SessionInfo>> {
-        self.call(CoordinatorCall::SessionsAt(version)).await
+    fn sessions_at(&self, version: CatalogVersion) -> Answering<'_, Vec<SessionInfo>> {
+        Box::pin(async move { self.call(CoordinatorCall::SessionsAt(version)).await })
     }
 
-    async fn notify(&self, from: String, notified: Vec<Notified>) -> Answer<()> {
-        self.call(CoordinatorCall::Notify(from, notified)).await
+    fn notify(&self, from: String, notified: Vec<Notified>) -> Answering<'_, ()> {
+        Box::pin(async move { self.call(CoordinatorCall::Notify(from, notified)).await })
     }
 
-    async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool> {
-        self.call(CoordinatorCall::EndSession(pid, end)).await
+    fn end_session(&self, pid: i32, end: SessionEnd) -> Answering<'_, bool> {
+        Box::pin(async move { self.call(CoordinatorCall::EndSession(pid, end)).await })
     }
 
-    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
-        self.call(CoordinatorCall::AdvisoryLocks).await
+    fn advisory_locks(&self) -> Answering<'_, Vec<SessionLock>> {
+        Box::pin(async move { self.call(CoordinatorCall::AdvisoryLocks).await })
     }
 
-    async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
-        self.call(CoordinatorCall::Cancel(pid, secret)).await
+    fn cancel(&self, pid: i32, secret: i32) -> Answering<'_, ()> {
+        Box::pin(async move { self.call(CoordinatorCall::Cancel(pid, secret)).await })
     }
 
-    async fn statements(&self) -> Answer<Vec<StatementInfo>> {
-        self.call(CoordinatorCall::Statements).await
+    fn statements(&self) -> Answering<'_, Vec<StatementInfo>> {
+        Box::pin(async move { self.call(CoordinatorCall::Statements).await })
     }
 
-    async fn statistics(&self, call: StatisticsCall) -> Answer<Statistics> {
-        self.call(CoordinatorCall::Statistics(call)).await
+    fn statistics(&self, call: StatisticsCall) -> Answering<'_, Statistics> {
+        Box::pin(async move { self.call(CoordinatorCall::Statistics(call)).await })
     }
 }

@@ -13,6 +13,8 @@ use datafusion::datasource::memory::MemorySourceConfig;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
+use futures::future::BoxFuture;
+use txn::sequences::Standing;
 
 use crate::context::SystemContext;
 
@@ -52,21 +54,7 @@ impl TableProvider for SequenceRow {
         _filters: &[Expr],
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let internal = |message: &str| DataFusionError::Internal(message.to_owned());
-        let statement = state
-            .config()
-            .get_extension::<StatementContext>()
-            .ok_or_else(|| internal("no statement reads the sequence"))?;
-        let system = SystemContext::of(&statement);
-        let system =
-            system.ok_or_else(|| internal("a sequence is read outside of a coordinator"))?;
-        let raise = |report| DataFusionError::External(Box::new(report));
-        let reader = system.sequence_reader().map_err(raise)?;
-        let sequence = statement
-            .catalog
-            .sequence(self.sequence)
-            .ok_or_else(|| raise(catalog::sequences::missing(self.sequence)))?;
-        let standing = reader.standing(&sequence).await.map_err(raise)?;
+        let standing = standing(state, self.sequence).await?;
         let columns: [ArrayRef; 3] = [
             Arc::new(Int64Array::from(vec![standing.last])),
             Arc::new(Int64Array::from(vec![i64::from(standing.ahead)])),
@@ -80,4 +68,25 @@ impl TableProvider for SequenceRow {
         let batch = RecordBatch::try_new_with_options(Arc::clone(&schema), arrays, &options)?;
         Ok(MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?)
     }
+}
+
+/// Where the sequence stands for the statement that is being planned.
+fn standing(state: &dyn Session, oid: Oid) -> BoxFuture<'_, Result<Standing>> {
+    Box::pin(async move {
+        let internal = |message: &str| DataFusionError::Internal(message.to_owned());
+        let statement = state
+            .config()
+            .get_extension::<StatementContext>()
+            .ok_or_else(|| internal("no statement reads the sequence"))?;
+        let system = SystemContext::of(&statement);
+        let system =
+            system.ok_or_else(|| internal("a sequence is read outside of a coordinator"))?;
+        let raise = |report| DataFusionError::External(Box::new(report));
+        let reader = system.sequence_reader().map_err(raise)?;
+        let sequence = statement
+            .catalog
+            .sequence(oid)
+            .ok_or_else(|| raise(catalog::sequences::missing(oid)))?;
+        reader.standing(&sequence).await.map_err(raise)
+    })
 }

@@ -7,7 +7,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use async_trait::async_trait;
 use batch::planner::Planner;
 use catalog::client::CatalogCache;
 use catalog::oracle::local::LocalOracle;
@@ -25,7 +24,7 @@ use rpc::coordinator_api::{
 };
 use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::statistics::{Statistics, StatisticsCall};
-use rpc::worker_api::{Answer, StorageTask, WorkerApi};
+use rpc::worker_api::{Answering, StorageTask, WorkerApi};
 use schema::schema_view::SystemCatalog;
 
 use crate::advisory_locks::AdvisorySessions;
@@ -491,48 +490,53 @@ impl Coordinator {
     }
 }
 
-#[async_trait]
 impl CoordinatorApi for Coordinator {
-    async fn sessions(&self) -> Answer<Vec<SessionInfo>> {
-        Ok(self.connected().iter().map(|session| session.info()).collect())
+    fn sessions(&self) -> Answering<'_, Vec<SessionInfo>> {
+        Box::pin(async move { Ok(self.connected().iter().map(|session| session.info()).collect()) })
     }
 
-    async fn sessions_at(&self, version: CatalogVersion) -> Answer<Vec<SessionInfo>> {
-        self.cache.wait_for(version, CATALOG_WAIT).await?;
-        self.lock_for_sequence_users().await;
-        self.sessions().await
+    fn sessions_at(&self, version: CatalogVersion) -> Answering<'_, Vec<SessionInfo>> {
+        Box::pin(async move {
+            self.cache.wait_for(version, CATALOG_WAIT).await?;
+            self.lock_for_sequence_users().await;
+            self.sessions().await
+        })
     }
 
-    async fn notify(&self, from: String, notified: Vec<Notified>) -> Answer<()> {
-        self.take_notified(&from, &notified)
+    fn notify(&self, from: String, notified: Vec<Notified>) -> Answering<'_, ()> {
+        Box::pin(async move { self.take_notified(&from, &notified) })
     }
 
-    async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool> {
-        let Some(session) = self.session(pid) else { return Ok(false) };
-        if end == SessionEnd::Connection {
-            session.connection.raise();
-        }
-        session.statement.lock().raise();
-        Ok(true)
-    }
-
-    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
-        Ok(self.advisory_sessions.collect())
-    }
-
-    async fn statements(&self) -> Answer<Vec<StatementInfo>> {
-        Ok(self.frequent.all())
-    }
-
-    async fn statistics(&self, call: StatisticsCall) -> Answer<Statistics> {
-        Ok(self.own_statistics(call))
-    }
-
-    async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
-        if let Some(session) = self.session(pid).filter(|session| session.secret == secret) {
+    fn end_session(&self, pid: i32, end: SessionEnd) -> Answering<'_, bool> {
+        Box::pin(async move {
+            let Some(session) = self.session(pid) else { return Ok(false) };
+            if end == SessionEnd::Connection {
+                session.connection.raise();
+            }
             session.statement.lock().raise();
-        }
-        Ok(())
+            Ok(true)
+        })
+    }
+
+    fn advisory_locks(&self) -> Answering<'_, Vec<SessionLock>> {
+        Box::pin(async move { Ok(self.advisory_sessions.collect()) })
+    }
+
+    fn statements(&self) -> Answering<'_, Vec<StatementInfo>> {
+        Box::pin(async move { Ok(self.frequent.all()) })
+    }
+
+    fn statistics(&self, call: StatisticsCall) -> Answering<'_, Statistics> {
+        Box::pin(async move { Ok(self.own_statistics(call)) })
+    }
+
+    fn cancel(&self, pid: i32, secret: i32) -> Answering<'_, ()> {
+        Box::pin(async move {
+            if let Some(session) = self.session(pid).filter(|session| session.secret == secret) {
+                session.statement.lock().raise();
+            }
+            Ok(())
+        })
     }
 }
 

@@ -6,7 +6,6 @@ use std::future::Future;
 use std::io;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use parking_lot::Mutex;
@@ -16,7 +15,7 @@ use rpc::catalog_api::{
     SequenceCall, Undecided, UpdateStream,
 };
 use rpc::error::RpcError;
-use rpc::worker_api::Answer;
+use rpc::worker_api::{Answer, Answering};
 
 use crate::injected_bugs::InjectedBug;
 use crate::network::{Link, Network};
@@ -44,125 +43,164 @@ impl CatalogClient {
     }
 }
 
-#[async_trait]
 impl CatalogApi for CatalogClient {
-    async fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answer<CatalogVersion> {
-        self.call("propose", move |catalog| async move { catalog.propose(base, changes).await })
-            .await
-    }
-
-    async fn watch(&self) -> Answer<UpdateStream> {
-        self.call("watch", |catalog| async move { catalog.watch().await }).await
-    }
-
-    async fn timestamps(&self, count: u32) -> Answer<Timestamp> {
-        let first = self
-            .call("timestamps", move |catalog| async move { catalog.timestamps(count).await })
-            .await?;
-        let goes_back = self.network.bug() == Some(InjectedBug::OracleGoesBack)
-            && self.network.random.permille(50);
-        Ok(if goes_back { Timestamp(first.0.saturating_sub(40_000 << 10)) } else { first })
-    }
-
-    async fn allocate_ids(&self, count: u32) -> Answer<u64> {
-        self.call("allocate_ids", move |catalog| async move { catalog.allocate_ids(count).await })
-            .await
-    }
-
-    async fn allocate_session_numbers(&self, count: u32) -> Answer<u64> {
-        self.call("allocate_session_numbers", move |catalog| async move {
-            catalog.allocate_session_numbers(count).await
+    fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answering<'_, CatalogVersion> {
+        Box::pin(async move {
+            self.call("propose", move |catalog| async move { catalog.propose(base, changes).await })
+                .await
         })
-        .await
     }
 
-    async fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answer<SequenceAnswer> {
-        self.call("sequence", move |catalog| async move { catalog.sequence(sequence, call).await })
+    fn watch(&self) -> Answering<'_, UpdateStream> {
+        Box::pin(
+            async move { self.call("watch", |catalog| async move { catalog.watch().await }).await },
+        )
+    }
+
+    fn timestamps(&self, count: u32) -> Answering<'_, Timestamp> {
+        Box::pin(async move {
+            let first = self
+                .call("timestamps", move |catalog| async move { catalog.timestamps(count).await })
+                .await?;
+            let goes_back = self.network.bug() == Some(InjectedBug::OracleGoesBack)
+                && self.network.random.permille(50);
+            Ok(if goes_back { Timestamp(first.0.saturating_sub(40_000 << 10)) } else { first })
+        })
+    }
+
+    fn allocate_ids(&self, count: u32) -> Answering<'_, u64> {
+        Box::pin(async move {
+            self.call(
+                "allocate_ids",
+                move |catalog| async move { catalog.allocate_ids(count).await },
+            )
             .await
+        })
     }
 
-    async fn register(&self, request: Box<RegisterRequest>) -> Answer<Registration> {
-        self.call("register", |catalog| async move { catalog.register(request).await }).await
-    }
-
-    async fn heartbeat(&self, heartbeat: Heartbeat) -> Answer<()> {
-        self.call("heartbeat", move |catalog| async move { catalog.heartbeat(heartbeat).await })
+    fn allocate_session_numbers(&self, count: u32) -> Answering<'_, u64> {
+        Box::pin(async move {
+            self.call("allocate_session_numbers", move |catalog| async move {
+                catalog.allocate_session_numbers(count).await
+            })
             .await
+        })
     }
 
-    async fn renew_schema_lease(
+    fn sequence(&self, sequence: Oid, call: SequenceCall) -> Answering<'_, SequenceAnswer> {
+        Box::pin(async move {
+            self.call(
+                "sequence",
+                move |catalog| async move { catalog.sequence(sequence, call).await },
+            )
+            .await
+        })
+    }
+
+    fn register(&self, request: Box<RegisterRequest>) -> Answering<'_, Registration> {
+        Box::pin(async move {
+            self.call("register", |catalog| async move { catalog.register(request).await }).await
+        })
+    }
+
+    fn heartbeat(&self, heartbeat: Heartbeat) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("heartbeat", move |catalog| async move { catalog.heartbeat(heartbeat).await })
+                .await
+        })
+    }
+
+    fn renew_schema_lease(
         &self,
         name: String,
         address: String,
         seen: CatalogVersion,
-    ) -> Answer<LeaseGrant> {
-        self.call("renew_schema_lease", move |catalog| async move {
-            catalog.renew_schema_lease(name, address, seen).await
+    ) -> Answering<'_, LeaseGrant> {
+        Box::pin(async move {
+            self.call("renew_schema_lease", move |catalog| async move {
+                catalog.renew_schema_lease(name, address, seen).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn await_schema_leases(&self, version: CatalogVersion) -> Answer<()> {
-        self.call("await_schema_leases", move |catalog| async move {
-            catalog.await_schema_leases(version).await
+    fn await_schema_leases(&self, version: CatalogVersion) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("await_schema_leases", move |catalog| async move {
+                catalog.await_schema_leases(version).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn coordinator_alive(&self, name: String, address: String) -> Answer<()> {
-        self.call("coordinator_alive", move |catalog| async move {
-            catalog.coordinator_alive(name, address).await
+    fn coordinator_alive(&self, name: String, address: String) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("coordinator_alive", move |catalog| async move {
+                catalog.coordinator_alive(name, address).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answer<()> {
-        self.call("report_members", move |catalog| async move {
-            catalog.report_members(group, epoch, members).await
+    fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("report_members", move |catalog| async move {
+                catalog.report_members(group, epoch, members).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn remove_worker(&self, worker: WorkerId) -> Answer<CatalogVersion> {
-        self.call(
-            "remove_worker",
-            move |catalog| async move { catalog.remove_worker(worker).await },
-        )
-        .await
+    fn remove_worker(&self, worker: WorkerId) -> Answering<'_, CatalogVersion> {
+        Box::pin(async move {
+            self.call(
+                "remove_worker",
+                move |catalog| async move { catalog.remove_worker(worker).await },
+            )
+            .await
+        })
     }
 
-    async fn prepares_decided(
+    fn prepares_decided(
         &self,
         group: GroupId,
         up_to: Timestamp,
-    ) -> Answer<Vec<(GroupId, Timestamp)>> {
-        self.call("votes_decided", move |catalog| async move {
-            catalog.prepares_decided(group, up_to).await
+    ) -> Answering<'_, Vec<(GroupId, Timestamp)>> {
+        Box::pin(async move {
+            self.call("votes_decided", move |catalog| async move {
+                catalog.prepares_decided(group, up_to).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn exchange_decisions(
+    fn exchange_decisions(
         &self,
         group: GroupId,
         up_to: Timestamp,
         undecided: Undecided,
-    ) -> Answer<Decisions> {
-        self.call("votes_decided", move |catalog| async move {
-            catalog.exchange_decisions(group, up_to, undecided).await
+    ) -> Answering<'_, Decisions> {
+        Box::pin(async move {
+            self.call("votes_decided", move |catalog| async move {
+                catalog.exchange_decisions(group, up_to, undecided).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {
-        self.call("oldest_snapshot", move |catalog| async move {
-            catalog.oldest_snapshot(node, oldest).await
+    fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answering<'_, Timestamp> {
+        Box::pin(async move {
+            self.call("oldest_snapshot", move |catalog| async move {
+                catalog.oldest_snapshot(node, oldest).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn backup(&self, call: Bytes) -> Answer<Bytes> {
-        self.call("backup", move |catalog| async move { catalog.backup(call).await }).await
+    fn backup(&self, call: Bytes) -> Answering<'_, Bytes> {
+        Box::pin(async move {
+            self.call("backup", move |catalog| async move { catalog.backup(call).await }).await
+        })
     }
 }
 

@@ -20,7 +20,7 @@ use rpc::host_api::{
     Rumour, Transport,
 };
 use rpc::statistics::{Statistics, StatisticsCall};
-use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
+use rpc::worker_api::{Answer, Answering, BatchStream, FragmentRequest};
 
 use crate::cluster::Cluster;
 use crate::network::{Address, Link, Network};
@@ -108,70 +108,90 @@ impl SimulatedTransport {
     }
 }
 
-#[async_trait]
 impl HostApi for SimulatedTransport {
-    async fn call(&self, to: Addressee, call: WorkerCall) -> Answer<WorkerReply> {
-        let name = match call {
-            WorkerCall::Write { .. } => "write",
-            WorkerCall::Commit { .. } | WorkerCall::ChangeRow { .. } => "commit",
-            WorkerCall::Prepare { .. } => "prepare",
-            WorkerCall::Decide { .. } => "decide",
-            WorkerCall::PrepareOutcomeOf { .. } | WorkerCall::OutcomeSince { .. } => "vote_of",
-            WorkerCall::Advisory { .. } | WorkerCall::AdvisoryUnlock { .. } => "advisory",
-            _ => "call",
-        };
-        self.send(name, move |host| async move { host.call(to, call).await }).await
+    fn call(&self, to: Addressee, call: WorkerCall) -> Answering<'_, WorkerReply> {
+        Box::pin(async move {
+            let name = match call {
+                WorkerCall::Write { .. } => "write",
+                WorkerCall::Commit { .. } | WorkerCall::ChangeRow { .. } => "commit",
+                WorkerCall::Prepare { .. } => "prepare",
+                WorkerCall::Decide { .. } => "decide",
+                WorkerCall::PrepareOutcomeOf { .. } | WorkerCall::OutcomeSince { .. } => "vote_of",
+                WorkerCall::Advisory { .. } | WorkerCall::AdvisoryUnlock { .. } => "advisory",
+                _ => "call",
+            };
+            self.send(name, move |host| async move { host.call(to, call).await }).await
+        })
     }
 
-    async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
-        let (network, link, is_direct) =
-            (Arc::clone(&self.cluster().network), self.from, self.is_direct());
-        let carry = move |batches| if is_direct { batches } else { network.stream(link, batches) };
-        self.send(
-            "fragment",
-            move |host| async move { host.fragment(to, request).await.map(carry) },
-        )
-        .await
+    fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answering<'_, BatchStream> {
+        Box::pin(async move {
+            let (network, link, is_direct) =
+                (Arc::clone(&self.cluster().network), self.from, self.is_direct());
+            let carry =
+                move |batches| if is_direct { batches } else { network.stream(link, batches) };
+            self.send(
+                "fragment",
+                move |host| async move { host.fragment(to, request).await.map(carry) },
+            )
+            .await
+        })
     }
 
-    async fn call_catalog(
+    fn call_catalog(
         &self,
         context: CatalogContext,
         call: CatalogCall,
-    ) -> Answer<CatalogReply> {
-        self.send("call_catalog", move |host| async move { host.call_catalog(context, call).await })
+    ) -> Answering<'_, CatalogReply> {
+        Box::pin(async move {
+            self.send(
+                "call_catalog",
+                move |host| async move { host.call_catalog(context, call).await },
+            )
             .await
-    }
-
-    async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream> {
-        let (network, link, is_direct) =
-            (Arc::clone(&self.cluster().network), self.from, self.is_direct());
-        let carry = move |updates| if is_direct { updates } else { network.stream(link, updates) };
-        self.send("watch_catalog", move |host| async move {
-            host.watch_catalog(context).await.map(carry)
         })
-        .await
     }
 
-    async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
-        let reply = self
-            .send("await_leader", move |host| async move { host.await_leader(group).await })
-            .await;
-        self.check_lease(group);
-        reply
+    fn watch_catalog(&self, context: CatalogContext) -> Answering<'_, UpdateStream> {
+        Box::pin(async move {
+            let (network, link, is_direct) =
+                (Arc::clone(&self.cluster().network), self.from, self.is_direct());
+            let carry =
+                move |updates| if is_direct { updates } else { network.stream(link, updates) };
+            self.send("watch_catalog", move |host| async move {
+                host.watch_catalog(context).await.map(carry)
+            })
+            .await
+        })
     }
 
-    async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
-        self.send("replicas", move |host| async move { host.replicas(worker).await }).await
+    fn await_leader(&self, group: GroupId) -> Answering<'_, LeaderReply> {
+        Box::pin(async move {
+            let reply = self
+                .send("await_leader", move |host| async move { host.await_leader(group).await })
+                .await;
+            self.check_lease(group);
+            reply
+        })
     }
 
-    async fn peer(&self, call: PeerCall) -> Answer<Vec<Rumour>> {
-        self.send("peer", move |host| async move { host.peer(call).await }).await
+    fn replicas(&self, worker: WorkerId) -> Answering<'_, Vec<ReplicaStatus>> {
+        Box::pin(async move {
+            self.send("replicas", move |host| async move { host.replicas(worker).await }).await
+        })
     }
 
-    async fn deliver(&self, message: ReplicaMessage) -> Answer<Bytes> {
-        self.check_lease(message.group);
-        self.send("deliver", move |host| async move { host.deliver(message).await }).await
+    fn peer(&self, call: PeerCall) -> Answering<'_, Vec<Rumour>> {
+        Box::pin(async move {
+            self.send("peer", move |host| async move { host.peer(call).await }).await
+        })
+    }
+
+    fn deliver(&self, message: ReplicaMessage) -> Answering<'_, Bytes> {
+        Box::pin(async move {
+            self.check_lease(message.group);
+            self.send("deliver", move |host| async move { host.deliver(message).await }).await
+        })
     }
 }
 
@@ -260,38 +280,45 @@ impl CoordinatorClient {
     }
 }
 
-#[async_trait]
 impl CoordinatorApi for CoordinatorClient {
-    async fn sessions(&self) -> Answer<Vec<SessionInfo>> {
-        self.send(|it| async move { it.sessions().await }).await
+    fn sessions(&self) -> Answering<'_, Vec<SessionInfo>> {
+        Box::pin(async move { self.send(|it| async move { it.sessions().await }).await })
     }
 
-    async fn sessions_at(&self, version: CatalogVersion) -> Answer<Vec<SessionInfo>> {
-        self.send(move |it| async move { it.sessions_at(version).await }).await
+    fn sessions_at(&self, version: CatalogVersion) -> Answering<'_, Vec<SessionInfo>> {
+        Box::pin(
+            async move { self.send(move |it| async move { it.sessions_at(version).await }).await },
+        )
     }
 
-    async fn notify(&self, from: String, notified: Vec<Notified>) -> Answer<()> {
-        self.send(move |it| async move { it.notify(from, notified).await }).await
+    fn notify(&self, from: String, notified: Vec<Notified>) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.send(move |it| async move { it.notify(from, notified).await }).await
+        })
     }
 
-    async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool> {
-        self.send(move |it| async move { it.end_session(pid, end).await }).await
+    fn end_session(&self, pid: i32, end: SessionEnd) -> Answering<'_, bool> {
+        Box::pin(
+            async move { self.send(move |it| async move { it.end_session(pid, end).await }).await },
+        )
     }
 
-    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
-        self.send(|it| async move { it.advisory_locks().await }).await
+    fn advisory_locks(&self) -> Answering<'_, Vec<SessionLock>> {
+        Box::pin(async move { self.send(|it| async move { it.advisory_locks().await }).await })
     }
 
-    async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
-        self.send(move |it| async move { it.cancel(pid, secret).await }).await
+    fn cancel(&self, pid: i32, secret: i32) -> Answering<'_, ()> {
+        Box::pin(
+            async move { self.send(move |it| async move { it.cancel(pid, secret).await }).await },
+        )
     }
 
-    async fn statements(&self) -> Answer<Vec<StatementInfo>> {
-        self.send(|it| async move { it.statements().await }).await
+    fn statements(&self) -> Answering<'_, Vec<StatementInfo>> {
+        Box::pin(async move { self.send(|it| async move { it.statements().await }).await })
     }
 
-    async fn statistics(&self, call: StatisticsCall) -> Answer<Statistics> {
-        self.send(move |it| async move { it.statistics(call).await }).await
+    fn statistics(&self, call: StatisticsCall) -> Answering<'_, Statistics> {
+        Box::pin(async move { self.send(move |it| async move { it.statistics(call).await }).await })
     }
 }
 

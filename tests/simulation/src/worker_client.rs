@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use common::ids::{
     CatalogVersion, GroupId, Oid, PartitionId, RelationId, Timestamp, TransactionId,
 };
@@ -17,11 +16,11 @@ use rpc::reads::{ReadRequest, ReadResponse};
 use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::stream_api::{StreamReply, StreamRequest};
 use rpc::worker_api::{
-    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest, GetRequest,
-    IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome, PartitionSize,
-    Precondition, PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
-    ReadAt, ReadContext, StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest,
-    WriteResponse,
+    Answer, Answering, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentRequest,
+    GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome,
+    PartitionSize, Precondition, PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest,
+    RangeResponse, ReadAt, ReadContext, StorageTask, UndoRequest, WorkerApi, WriteOutcome,
+    WriteRequest, WriteResponse,
 };
 
 use crate::host_client::Coordinators;
@@ -98,267 +97,343 @@ impl Client {
     }
 }
 
-#[async_trait]
 impl WorkerApi for Client {
-    async fn get(&self, mut request: GetRequest) -> Answer<Vec<Option<FoundRow>>> {
-        self.inject_into(&mut request.context);
-        self.call("get", |worker| async move { worker.get(request).await }).await
-    }
-
-    async fn range(&self, mut request: RangeRequest) -> Answer<RangeResponse> {
-        self.inject_into(&mut request.context);
-        self.call("range", |worker| async move { worker.range(request).await }).await
-    }
-
-    async fn read(&self, mut request: ReadRequest) -> Answer<ReadResponse> {
-        self.inject_into(&mut request.context);
-        self.call("read", |worker| async move { worker.read(request).await }).await
-    }
-
-    async fn fragment(&self, mut request: FragmentRequest) -> Answer<BatchStream> {
-        self.inject_into(&mut request.context);
-        let (network, link) = (Arc::clone(&self.network), self.link);
-        self.call("fragment", move |worker| async move {
-            Ok(network.stream(link, worker.fragment(request).await?))
+    fn get(&self, mut request: GetRequest) -> Answering<'_, Vec<Option<FoundRow>>> {
+        Box::pin(async move {
+            self.inject_into(&mut request.context);
+            self.call("get", |worker| async move { worker.get(request).await }).await
         })
-        .await
     }
 
-    async fn lock(&self, mut request: LockRequest) -> Answer<Vec<LockedRow>> {
-        request.is_known = self.is_known(request.is_known);
-        self.call("lock", |worker| async move { worker.lock(request).await }).await
+    fn range(&self, mut request: RangeRequest) -> Answering<'_, RangeResponse> {
+        Box::pin(async move {
+            self.inject_into(&mut request.context);
+            self.call("range", |worker| async move { worker.range(request).await }).await
+        })
     }
 
-    async fn lock_to_write(&self, mut request: LockRequest) -> Answer<Vec<LockedRow>> {
-        request.is_known = self.is_known(request.is_known);
-        if self.has(InjectedBug::KeptAliveForever) {
-            self.registry.keep_alive_forever(self.link.to, request.transaction);
-        }
-        self.call("lock_to_write", |worker| async move { worker.lock_to_write(request).await })
+    fn read(&self, mut request: ReadRequest) -> Answering<'_, ReadResponse> {
+        Box::pin(async move {
+            self.inject_into(&mut request.context);
+            self.call("read", |worker| async move { worker.read(request).await }).await
+        })
+    }
+
+    fn fragment(&self, mut request: FragmentRequest) -> Answering<'_, BatchStream> {
+        Box::pin(async move {
+            self.inject_into(&mut request.context);
+            let (network, link) = (Arc::clone(&self.network), self.link);
+            self.call("fragment", move |worker| async move {
+                Ok(network.stream(link, worker.fragment(request).await?))
+            })
             .await
+        })
     }
 
-    async fn change_row(&self, request: ChangeRequest) -> Answer<ChangeResponse> {
-        self.call("change_row", |worker| async move { worker.change_row(request).await }).await
+    fn lock(&self, mut request: LockRequest) -> Answering<'_, Vec<LockedRow>> {
+        Box::pin(async move {
+            request.is_known = self.is_known(request.is_known);
+            self.call("lock", |worker| async move { worker.lock(request).await }).await
+        })
     }
 
-    async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {
-        self.call("lock_table", move |worker| async move { worker.lock_table(request).await }).await
+    fn lock_to_write(&self, mut request: LockRequest) -> Answering<'_, Vec<LockedRow>> {
+        Box::pin(async move {
+            request.is_known = self.is_known(request.is_known);
+            if self.has(InjectedBug::KeptAliveForever) {
+                self.registry.keep_alive_forever(self.link.to, request.transaction);
+            }
+            self.call("lock_to_write", |worker| async move { worker.lock_to_write(request).await })
+                .await
+        })
     }
 
-    async fn advisory(&self, request: AdvisoryRequest) -> Answer<AdvisoryReply> {
-        self.call("advisory", |worker| async move { worker.advisory(request).await }).await
+    fn change_row(&self, request: ChangeRequest) -> Answering<'_, ChangeResponse> {
+        Box::pin(async move {
+            self.call("change_row", |worker| async move { worker.change_row(request).await }).await
+        })
     }
 
-    async fn advisory_lock(
+    fn lock_table(&self, request: LockTableRequest) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("lock_table", move |worker| async move { worker.lock_table(request).await })
+                .await
+        })
+    }
+
+    fn advisory(&self, request: AdvisoryRequest) -> Answering<'_, AdvisoryReply> {
+        Box::pin(async move {
+            self.call("advisory", |worker| async move { worker.advisory(request).await }).await
+        })
+    }
+
+    fn advisory_lock(
         &self,
         key: AdvisoryKey,
         mode: LockMode,
         wait: LockWait,
-    ) -> Answer<bool> {
-        self.call("advisory_lock", move |worker| async move {
-            worker.advisory_lock(key, mode, wait).await
+    ) -> Answering<'_, bool> {
+        Box::pin(async move {
+            self.call("advisory_lock", move |worker| async move {
+                worker.advisory_lock(key, mode, wait).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn advisory_unlock(
+    fn advisory_unlock(
         &self,
         session: i32,
         key: AdvisoryKey,
         keep: Option<LockMode>,
-    ) -> Answer<()> {
-        self.call("advisory_unlock", move |worker| async move {
-            worker.advisory_unlock(session, key, keep).await
+    ) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("advisory_unlock", move |worker| async move {
+                worker.advisory_unlock(session, key, keep).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn keep_sessions(&self, sessions: Vec<i32>) -> Answer<()> {
-        self.call("keep_sessions", |worker| async move { worker.keep_sessions(sessions).await })
-            .await
+    fn keep_sessions(&self, sessions: Vec<i32>) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("keep_sessions", |worker| async move { worker.keep_sessions(sessions).await })
+                .await
+        })
     }
 
-    async fn end_session(&self, session: i32) -> Answer<()> {
-        self.call("end_session", move |worker| async move { worker.end_session(session).await })
-            .await
+    fn end_session(&self, session: i32) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("end_session", move |worker| async move { worker.end_session(session).await })
+                .await
+        })
     }
 
-    async fn lock_waits(&self) -> Answer<Vec<LockWaiter>> {
-        if self.has(InjectedBug::WaitsHidden) {
-            return Ok(Vec::new());
-        }
-        self.call("lock_waits", |worker| async move { worker.lock_waits().await }).await
-    }
-
-    async fn held_locks(&self) -> Answer<Vec<HeldLock>> {
-        self.call("held_locks", |worker| async move { worker.held_locks().await }).await
-    }
-
-    async fn end_wait(&self, ticket: WaitTicket, why: EndOfWait) -> Answer<()> {
-        self.call("end_wait", move |worker| async move { worker.end_wait(ticket, why).await }).await
-    }
-
-    async fn cancel_waits(&self, session: i32) -> Answer<()> {
-        self.call("cancel_waits", move |worker| async move { worker.cancel_waits(session).await })
-            .await
-    }
-
-    async fn write(&self, mut request: WriteRequest) -> Answer<WriteResponse> {
-        request.is_known = self.is_known(request.is_known);
-        request.is_admitted = self.is_known(request.is_admitted);
-        if self.has(InjectedBug::KeptAliveForever) {
-            self.registry.keep_alive_forever(self.link.to, request.transaction);
-        }
-        if self.has(InjectedBug::ViewProgressUnchecked) {
-            // After its marker, the key is the letter of the progress.
-            let writes = request.partitions.iter_mut().flat_map(|part| &mut part.writes);
-            writes
-                .filter(|it| it.key.get(1) == Some(&b'p'))
-                .for_each(|it| it.precondition = Precondition::None);
-        }
-        self.call("write", |worker| async move { worker.write(request).await }).await
-    }
-
-    async fn undo(&self, mut request: UndoRequest) -> Answer<Timestamp> {
-        request.is_known = self.is_known(request.is_known);
-        if self.has(InjectedBug::UndoDropped) {
-            return Ok(request.after);
-        }
-        self.call("undo", move |worker| async move { worker.undo(request).await }).await
-    }
-
-    async fn commit(&self, mut request: CommitRequest) -> Answer<CommitResponse> {
-        request.is_known = self.is_known(request.is_known);
-        request.validation =
-            request.validation.filter(|_| !self.has(InjectedBug::ValidationDropped));
-        self.call("commit", |worker| async move { worker.commit(request).await }).await
-    }
-
-    async fn prepare(&self, mut request: PrepareRequest) -> Answer<PrepareResponse> {
-        request.is_known = self.is_known(request.is_known);
-        request.is_admitted = self.is_known(request.is_admitted);
-        request.validation =
-            request.validation.filter(|_| !self.has(InjectedBug::ValidationDropped));
-        let is_decided_early = self.has(InjectedBug::DecidedEarly);
-        let transaction = request.transaction;
-        let answer = self.call("prepare", move |worker| async move {
-            let answer = worker.prepare(request).await?;
-            if let PrepareResponse::Prepared(at) = answer
-                && is_decided_early
-            {
-                worker.decide(transaction, Outcome::Committed(at)).await?;
+    fn lock_waits(&self) -> Answering<'_, Vec<LockWaiter>> {
+        Box::pin(async move {
+            if self.has(InjectedBug::WaitsHidden) {
+                return Ok(Vec::new());
             }
-            Ok(answer)
-        });
-        match answer.await {
-            Err(_) if self.has(InjectedBug::LostVoteCounts) => {
-                Ok(PrepareResponse::Prepared(Timestamp(transaction.0 + 1)))
-            }
-            answer => answer,
-        }
+            self.call("lock_waits", |worker| async move { worker.lock_waits().await }).await
+        })
     }
 
-    async fn decide(&self, transaction: TransactionId, mut outcome: Outcome) -> Answer<()> {
-        if self.has(InjectedBug::DecisionFlipped) && self.network.random.permille(100) {
-            outcome = Outcome::Aborted;
-        }
-        if self.has(InjectedBug::KeptAliveForever) && outcome == Outcome::Aborted {
-            return Ok(());
-        }
-        self.call("decide", move |worker| async move { worker.decide(transaction, outcome).await })
+    fn held_locks(&self) -> Answering<'_, Vec<HeldLock>> {
+        Box::pin(async move {
+            self.call("held_locks", |worker| async move { worker.held_locks().await }).await
+        })
+    }
+
+    fn end_wait(&self, ticket: WaitTicket, why: EndOfWait) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("end_wait", move |worker| async move { worker.end_wait(ticket, why).await })
+                .await
+        })
+    }
+
+    fn cancel_waits(&self, session: i32) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call(
+                "cancel_waits",
+                move |worker| async move { worker.cancel_waits(session).await },
+            )
             .await
+        })
     }
 
-    async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome> {
-        self.outcome_since(transaction, Timestamp(transaction.0)).await
+    fn write(&self, mut request: WriteRequest) -> Answering<'_, WriteResponse> {
+        Box::pin(async move {
+            request.is_known = self.is_known(request.is_known);
+            request.is_admitted = self.is_known(request.is_admitted);
+            if self.has(InjectedBug::KeptAliveForever) {
+                self.registry.keep_alive_forever(self.link.to, request.transaction);
+            }
+            if self.has(InjectedBug::ViewProgressUnchecked) {
+                // After its marker, the key is the letter of the progress.
+                let writes = request.partitions.iter_mut().flat_map(|part| &mut part.writes);
+                writes
+                    .filter(|it| it.key.get(1) == Some(&b'p'))
+                    .for_each(|it| it.precondition = Precondition::None);
+            }
+            self.call("write", |worker| async move { worker.write(request).await }).await
+        })
     }
 
-    async fn outcome_since(
+    fn undo(&self, mut request: UndoRequest) -> Answering<'_, Timestamp> {
+        Box::pin(async move {
+            request.is_known = self.is_known(request.is_known);
+            if self.has(InjectedBug::UndoDropped) {
+                return Ok(request.after);
+            }
+            self.call("undo", move |worker| async move { worker.undo(request).await }).await
+        })
+    }
+
+    fn commit(&self, mut request: CommitRequest) -> Answering<'_, CommitResponse> {
+        Box::pin(async move {
+            request.is_known = self.is_known(request.is_known);
+            request.validation =
+                request.validation.filter(|_| !self.has(InjectedBug::ValidationDropped));
+            self.call("commit", |worker| async move { worker.commit(request).await }).await
+        })
+    }
+
+    fn prepare(&self, mut request: PrepareRequest) -> Answering<'_, PrepareResponse> {
+        Box::pin(async move {
+            request.is_known = self.is_known(request.is_known);
+            request.is_admitted = self.is_known(request.is_admitted);
+            request.validation =
+                request.validation.filter(|_| !self.has(InjectedBug::ValidationDropped));
+            let is_decided_early = self.has(InjectedBug::DecidedEarly);
+            let transaction = request.transaction;
+            let answer = self.call("prepare", move |worker| async move {
+                let answer = worker.prepare(request).await?;
+                if let PrepareResponse::Prepared(at) = answer
+                    && is_decided_early
+                {
+                    worker.decide(transaction, Outcome::Committed(at)).await?;
+                }
+                Ok(answer)
+            });
+            match answer.await {
+                Err(_) if self.has(InjectedBug::LostVoteCounts) => {
+                    Ok(PrepareResponse::Prepared(Timestamp(transaction.0 + 1)))
+                }
+                answer => answer,
+            }
+        })
+    }
+
+    fn decide(&self, transaction: TransactionId, mut outcome: Outcome) -> Answering<'_, ()> {
+        Box::pin(async move {
+            if self.has(InjectedBug::DecisionFlipped) && self.network.random.permille(100) {
+                outcome = Outcome::Aborted;
+            }
+            if self.has(InjectedBug::KeptAliveForever) && outcome == Outcome::Aborted {
+                return Ok(());
+            }
+            self.call(
+                "decide",
+                move |worker| async move { worker.decide(transaction, outcome).await },
+            )
+            .await
+        })
+    }
+
+    fn prepare_outcome_of(&self, transaction: TransactionId) -> Answering<'_, PrepareOutcome> {
+        Box::pin(async move { self.outcome_since(transaction, Timestamp(transaction.0)).await })
+    }
+
+    fn outcome_since(
         &self,
         transaction: TransactionId,
         since: Timestamp,
-    ) -> Answer<PrepareOutcome> {
-        let answer =
-            self.call("vote_of", move |worker| async move {
-                worker.outcome_since(transaction, since).await
-            })
-            .await?;
-        Ok(if self.has(InjectedBug::VoteDenied) { PrepareOutcome::Forbidden } else { answer })
+    ) -> Answering<'_, PrepareOutcome> {
+        Box::pin(async move {
+            let answer = self
+                .call("vote_of", move |worker| async move {
+                    worker.outcome_since(transaction, since).await
+                })
+                .await?;
+            Ok(if self.has(InjectedBug::VoteDenied) { PrepareOutcome::Forbidden } else { answer })
+        })
     }
 
-    async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()> {
-        self.call("keep_alive", |worker| async move { worker.keep_alive(transactions).await }).await
+    fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("keep_alive", |worker| async move { worker.keep_alive(transactions).await })
+                .await
+        })
     }
 
-    async fn index_feed(&self, request: IndexFeedRequest) -> Answer<Timestamp> {
-        self.call("index_feed", |worker| async move { worker.index_feed(request).await }).await
+    fn index_feed(&self, request: IndexFeedRequest) -> Answering<'_, Timestamp> {
+        Box::pin(async move {
+            self.call("index_feed", |worker| async move { worker.index_feed(request).await }).await
+        })
     }
 
-    async fn index_fresh(
+    fn index_fresh(
         &self,
         version: CatalogVersion,
         index: Oid,
         storage: RelationId,
         at: Timestamp,
         wait_ms: u32,
-    ) -> Answer<bool> {
-        self.call("index_fresh", move |worker| async move {
-            worker.index_fresh(version, index, storage, at, wait_ms).await
+    ) -> Answering<'_, bool> {
+        Box::pin(async move {
+            self.call("index_fresh", move |worker| async move {
+                worker.index_fresh(version, index, storage, at, wait_ms).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn index_lag(&self) -> Answer<Vec<IndexLag>> {
-        self.call("index_lag", |worker| async move { worker.index_lag().await }).await
+    fn index_lag(&self) -> Answering<'_, Vec<IndexLag>> {
+        Box::pin(async move {
+            self.call("index_lag", |worker| async move { worker.index_lag().await }).await
+        })
     }
 
-    async fn build_index(
+    fn build_index(
         &self,
         catalog_version: CatalogVersion,
         index: Oid,
-    ) -> Answer<Result<u64, WriteOutcome>> {
-        self.call("build_index", move |worker| async move {
-            worker.build_index(catalog_version, index).await
+    ) -> Answering<'_, Result<u64, WriteOutcome>> {
+        Box::pin(async move {
+            self.call("build_index", move |worker| async move {
+                worker.build_index(catalog_version, index).await
+            })
+            .await
         })
-        .await
     }
 
-    async fn maintenance(&self, request: MaintenanceRequest) -> Answer<MaintenanceReply> {
-        let asked = match &request {
-            MaintenanceRequest::Stream(StreamRequest::Read { up_to, .. }) => Some(*up_to),
-            _ => None,
-        };
-        let mut reply =
-            self.call("upkeep", |worker| async move { worker.maintenance(request).await }).await?;
-        if let (Some(asked), MaintenanceReply::Stream(StreamReply::Pieces { pieces, closed, .. })) =
-            (asked, &mut reply)
-        {
-            if self.has(InjectedBug::StreamClosedEarly) {
-                *closed = asked;
+    fn maintenance(&self, request: MaintenanceRequest) -> Answering<'_, MaintenanceReply> {
+        Box::pin(async move {
+            let asked = match &request {
+                MaintenanceRequest::Stream(StreamRequest::Read { up_to, .. }) => Some(*up_to),
+                _ => None,
+            };
+            let mut reply = self
+                .call("upkeep", |worker| async move { worker.maintenance(request).await })
+                .await?;
+            if let (
+                Some(asked),
+                MaintenanceReply::Stream(StreamReply::Pieces { pieces, closed, .. }),
+            ) = (asked, &mut reply)
+            {
+                if self.has(InjectedBug::StreamClosedEarly) {
+                    *closed = asked;
+                }
+                if self.has(InjectedBug::StreamWeightVaries) {
+                    pieces.iter_mut().take(1).for_each(|first| first.weight += 1);
+                }
             }
-            if self.has(InjectedBug::StreamWeightVaries) {
-                pieces.iter_mut().take(1).for_each(|first| first.weight += 1);
+            Ok(reply)
+        })
+    }
+
+    fn handover(&self, request: HandoverRequest) -> Answering<'_, HandoverReply> {
+        Box::pin(async move {
+            if self.has(InjectedBug::SealSkipped) && matches!(request, HandoverRequest::Seal { .. })
+            {
+                return Ok(HandoverReply::Done);
             }
-        }
-        Ok(reply)
+            self.call("handover", |worker| async move { worker.handover(request).await }).await
+        })
     }
 
-    async fn handover(&self, request: HandoverRequest) -> Answer<HandoverReply> {
-        if self.has(InjectedBug::SealSkipped) && matches!(request, HandoverRequest::Seal { .. }) {
-            return Ok(HandoverReply::Done);
-        }
-        self.call("handover", |worker| async move { worker.handover(request).await }).await
-    }
-
-    async fn sizes(
+    fn sizes(
         &self,
         partitions: Vec<(RelationId, PartitionId)>,
-    ) -> Answer<Vec<PartitionSize>> {
-        self.call("sizes", |worker| async move { worker.sizes(partitions).await }).await
+    ) -> Answering<'_, Vec<PartitionSize>> {
+        Box::pin(async move {
+            self.call("sizes", |worker| async move { worker.sizes(partitions).await }).await
+        })
     }
 
-    async fn maintain(&self, task: StorageTask) -> Answer<()> {
-        self.call("maintain", move |worker| async move { worker.maintain(task).await }).await
+    fn maintain(&self, task: StorageTask) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.call("maintain", move |worker| async move { worker.maintain(task).await }).await
+        })
     }
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use arrow::array::{Array, Int64Array, RecordBatch, RecordBatchOptions, StringArray};
 use arrow::datatypes::{DataType, Field, Schema};
-use async_trait::async_trait;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{
@@ -36,10 +35,11 @@ use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::reads::{ReadRequest, ReadResponse};
 use rpc::row_change::{ChangeRequest, ChangeResponse};
 use rpc::worker_api::{
-    Answer, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentPlan, FragmentRequest,
-    GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest, LockedRow, Outcome,
-    PartitionSize, PrepareOutcome, PrepareRequest, PrepareResponse, RangeRequest, RangeResponse,
-    StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest, WriteResponse,
+    Answer, Answering, BatchStream, CommitRequest, CommitResponse, FoundRow, FragmentPlan,
+    FragmentRequest, GetRequest, IndexFeedRequest, IndexLag, LockRequest, LockTableRequest,
+    LockedRow, Outcome, PartitionSize, PrepareOutcome, PrepareRequest, PrepareResponse,
+    RangeRequest, RangeResponse, StorageTask, UndoRequest, WorkerApi, WriteOutcome, WriteRequest,
+    WriteResponse,
 };
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -170,259 +170,312 @@ impl FakeWorker {
     }
 }
 
-#[async_trait]
 impl WorkerApi for FakeWorker {
-    async fn get(&self, request: GetRequest) -> Answer<Vec<Option<FoundRow>>> {
-        self.note(&request);
-        // As `prepare_outcome_of` does for the transaction of that number.
-        if request.relation != RelationId(8) {
-            self.prepare_outcome_of(TransactionId(request.relation.0.into())).await?;
-        }
-        let row = |key: &Bytes| Bytes::from([b"row of ", key.as_ref()].concat());
-        Ok(request
-            .keys
-            .iter()
-            .map(|k| (k != "none").then(|| FoundRow { version: Timestamp(11), row: row(k) }))
-            .collect())
-    }
-
-    async fn range(&self, request: RangeRequest) -> Answer<RangeResponse> {
-        self.note(&request);
-        let row = FoundRow { version: Timestamp::MAX, row: Bytes::from_static(b"row") };
-        Ok(RangeResponse { rows: vec![(Bytes::from_static(b"k"), row)], more: true })
-    }
-
-    async fn read(&self, request: ReadRequest) -> Answer<ReadResponse> {
-        self.note(&request);
-        Ok(ReadResponse::TooLarge)
-    }
-
-    async fn fragment(&self, request: FragmentRequest) -> Answer<BatchStream> {
-        *self.last.lock().unwrap() = format!("{request:?}");
-        let FragmentPlan::Encoded(plan) = request.plan else {
-            panic!("a local plan has crossed the network")
-        };
-        let batches = match plan.as_ref() {
-            b"refuse" => return Err(failure()),
-            b"fail in the middle" => vec![Ok(batch(0, 10)), Err(failure()), Ok(batch(1, 10))],
-            b"three" => vec![Ok(batch(0, 10)), Ok(batch(1, 0)), Ok(batch(2, 100_000))],
-            b"no columns" => vec![Ok(rows_only(5)), Ok(rows_only(0)), Ok(rows_only(7))],
-            b"large" => vec![Ok(large_batch())],
-            b"endless" => {
-                let counted = Counted(Arc::clone(&self.dropped));
-                return Ok(Endless {
-                    produced: Arc::clone(&self.produced),
-                    batch: batch(0, 8192),
-                    _counted: counted,
-                }
-                .boxed());
+    fn get(&self, request: GetRequest) -> Answering<'_, Vec<Option<FoundRow>>> {
+        Box::pin(async move {
+            self.note(&request);
+            // As `prepare_outcome_of` does for the transaction of that number.
+            if request.relation != RelationId(8) {
+                self.prepare_outcome_of(TransactionId(request.relation.0.into())).await?;
             }
-            _ => Vec::new(),
-        };
-        Ok(stream::iter(batches).boxed())
+            let row = |key: &Bytes| Bytes::from([b"row of ", key.as_ref()].concat());
+            Ok(request
+                .keys
+                .iter()
+                .map(|k| (k != "none").then(|| FoundRow { version: Timestamp(11), row: row(k) }))
+                .collect())
+        })
     }
 
-    async fn lock(&self, request: LockRequest) -> Answer<Vec<LockedRow>> {
-        self.note(&request);
-        Ok(vec![LockedRow::Missing, LockedRow::Skipped])
+    fn range(&self, request: RangeRequest) -> Answering<'_, RangeResponse> {
+        Box::pin(async move {
+            self.note(&request);
+            let row = FoundRow { version: Timestamp::MAX, row: Bytes::from_static(b"row") };
+            Ok(RangeResponse { rows: vec![(Bytes::from_static(b"k"), row)], more: true })
+        })
     }
 
-    async fn lock_to_write(&self, request: LockRequest) -> Answer<Vec<LockedRow>> {
-        self.lock(request).await
+    fn read(&self, request: ReadRequest) -> Answering<'_, ReadResponse> {
+        Box::pin(async move {
+            self.note(&request);
+            Ok(ReadResponse::TooLarge)
+        })
     }
 
-    async fn change_row(&self, request: ChangeRequest) -> Answer<ChangeResponse> {
-        self.note(&request);
-        Ok(ChangeResponse::Locked(LockedRow::Missing))
+    fn fragment(&self, request: FragmentRequest) -> Answering<'_, BatchStream> {
+        Box::pin(async move {
+            *self.last.lock().unwrap() = format!("{request:?}");
+            let FragmentPlan::Encoded(plan) = request.plan else {
+                panic!("a local plan has crossed the network")
+            };
+            let batches = match plan.as_ref() {
+                b"refuse" => return Err(failure()),
+                b"fail in the middle" => vec![Ok(batch(0, 10)), Err(failure()), Ok(batch(1, 10))],
+                b"three" => vec![Ok(batch(0, 10)), Ok(batch(1, 0)), Ok(batch(2, 100_000))],
+                b"no columns" => vec![Ok(rows_only(5)), Ok(rows_only(0)), Ok(rows_only(7))],
+                b"large" => vec![Ok(large_batch())],
+                b"endless" => {
+                    let counted = Counted(Arc::clone(&self.dropped));
+                    return Ok(Endless {
+                        produced: Arc::clone(&self.produced),
+                        batch: batch(0, 8192),
+                        _counted: counted,
+                    }
+                    .boxed());
+                }
+                _ => Vec::new(),
+            };
+            Ok(stream::iter(batches).boxed())
+        })
     }
 
-    async fn lock_table(&self, request: LockTableRequest) -> Answer<()> {
-        self.note(&request);
-        Ok(())
+    fn lock(&self, request: LockRequest) -> Answering<'_, Vec<LockedRow>> {
+        Box::pin(async move {
+            self.note(&request);
+            Ok(vec![LockedRow::Missing, LockedRow::Skipped])
+        })
     }
 
-    async fn advisory(&self, request: AdvisoryRequest) -> Answer<AdvisoryReply> {
-        self.note(&request);
-        Ok(AdvisoryReply::Taken)
+    fn lock_to_write(&self, request: LockRequest) -> Answering<'_, Vec<LockedRow>> {
+        Box::pin(async move { self.lock(request).await })
     }
 
-    async fn outcome_since(
+    fn change_row(&self, request: ChangeRequest) -> Answering<'_, ChangeResponse> {
+        Box::pin(async move {
+            self.note(&request);
+            Ok(ChangeResponse::Locked(LockedRow::Missing))
+        })
+    }
+
+    fn lock_table(&self, request: LockTableRequest) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(&request);
+            Ok(())
+        })
+    }
+
+    fn advisory(&self, request: AdvisoryRequest) -> Answering<'_, AdvisoryReply> {
+        Box::pin(async move {
+            self.note(&request);
+            Ok(AdvisoryReply::Taken)
+        })
+    }
+
+    fn outcome_since(
         &self,
         transaction: TransactionId,
         since: Timestamp,
-    ) -> Answer<PrepareOutcome> {
-        self.note(&(transaction, since));
-        Ok(PrepareOutcome::Forgotten)
+    ) -> Answering<'_, PrepareOutcome> {
+        Box::pin(async move {
+            self.note(&(transaction, since));
+            Ok(PrepareOutcome::Forgotten)
+        })
     }
 
-    async fn advisory_lock(
+    fn advisory_lock(
         &self,
         key: AdvisoryKey,
         mode: LockMode,
         wait: LockWait,
-    ) -> Answer<bool> {
-        self.note(&(key, mode, wait));
-        Ok(true)
+    ) -> Answering<'_, bool> {
+        Box::pin(async move {
+            self.note(&(key, mode, wait));
+            Ok(true)
+        })
     }
 
-    async fn advisory_unlock(
+    fn advisory_unlock(
         &self,
         session: i32,
         key: AdvisoryKey,
         keep: Option<LockMode>,
-    ) -> Answer<()> {
-        self.note(&(session, key, keep));
-        Ok(())
+    ) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(&(session, key, keep));
+            Ok(())
+        })
     }
 
-    async fn keep_sessions(&self, sessions: Vec<i32>) -> Answer<()> {
-        self.note(&sessions);
-        Ok(())
+    fn keep_sessions(&self, sessions: Vec<i32>) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(&sessions);
+            Ok(())
+        })
     }
 
-    async fn end_session(&self, session: i32) -> Answer<()> {
-        self.note(&session);
-        Ok(())
+    fn end_session(&self, session: i32) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(&session);
+            Ok(())
+        })
     }
 
-    async fn lock_waits(&self) -> Answer<Vec<LockWaiter>> {
-        Ok(vec![lock_waiter()])
+    fn lock_waits(&self) -> Answering<'_, Vec<LockWaiter>> {
+        Box::pin(async move { Ok(vec![lock_waiter()]) })
     }
 
-    async fn held_locks(&self) -> Answer<Vec<HeldLock>> {
-        let LockWaiter { owner, target, mode, .. } = lock_waiter();
-        Ok(vec![HeldLock { owner, target, mode }])
+    fn held_locks(&self) -> Answering<'_, Vec<HeldLock>> {
+        Box::pin(async move {
+            let LockWaiter { owner, target, mode, .. } = lock_waiter();
+            Ok(vec![HeldLock { owner, target, mode }])
+        })
     }
 
-    async fn end_wait(&self, ticket: WaitTicket, why: EndOfWait) -> Answer<()> {
-        self.note(&(ticket, why));
-        Ok(())
+    fn end_wait(&self, ticket: WaitTicket, why: EndOfWait) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(&(ticket, why));
+            Ok(())
+        })
     }
 
-    async fn cancel_waits(&self, session: i32) -> Answer<()> {
-        self.note(&session);
-        Ok(())
+    fn cancel_waits(&self, session: i32) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(&session);
+            Ok(())
+        })
     }
 
-    async fn write(&self, request: WriteRequest) -> Answer<WriteResponse> {
-        self.note(&request);
-        let duplicate = WriteOutcome::Duplicate {
-            at: (0, 1),
-            constraint: Some(Oid(17000)),
-            existing: Bytes::from_static(b"there"),
-            is_contested: false,
-        };
-        Ok(WriteResponse::Refused(duplicate))
+    fn write(&self, request: WriteRequest) -> Answering<'_, WriteResponse> {
+        Box::pin(async move {
+            self.note(&request);
+            let duplicate = WriteOutcome::Duplicate {
+                at: (0, 1),
+                constraint: Some(Oid(17000)),
+                existing: Bytes::from_static(b"there"),
+                is_contested: false,
+            };
+            Ok(WriteResponse::Refused(duplicate))
+        })
     }
 
-    async fn undo(&self, request: UndoRequest) -> Answer<Timestamp> {
-        self.note(&request);
-        Ok(request.after)
+    fn undo(&self, request: UndoRequest) -> Answering<'_, Timestamp> {
+        Box::pin(async move {
+            self.note(&request);
+            Ok(request.after)
+        })
     }
 
-    async fn commit(&self, request: CommitRequest) -> Answer<CommitResponse> {
-        self.note(&request);
-        Ok(CommitResponse::Committed(Timestamp(u64::MAX - 1)))
+    fn commit(&self, request: CommitRequest) -> Answering<'_, CommitResponse> {
+        Box::pin(async move {
+            self.note(&request);
+            Ok(CommitResponse::Committed(Timestamp(u64::MAX - 1)))
+        })
     }
 
-    async fn prepare(&self, request: PrepareRequest) -> Answer<PrepareResponse> {
-        self.note(&request);
-        Ok(PrepareResponse::Refused(WriteOutcome::Changed { at: (1, 2) }))
+    fn prepare(&self, request: PrepareRequest) -> Answering<'_, PrepareResponse> {
+        Box::pin(async move {
+            self.note(&request);
+            Ok(PrepareResponse::Refused(WriteOutcome::Changed { at: (1, 2) }))
+        })
     }
 
-    async fn decide(&self, transaction: TransactionId, outcome: Outcome) -> Answer<()> {
-        self.note(&(transaction, outcome));
-        Ok(())
+    fn decide(&self, transaction: TransactionId, outcome: Outcome) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(&(transaction, outcome));
+            Ok(())
+        })
     }
 
-    async fn prepare_outcome_of(&self, transaction: TransactionId) -> Answer<PrepareOutcome> {
-        match transaction.0 {
-            0 => Err(failure()),
-            WAITS_FOREVER => {
-                let _counted = Counted(Arc::clone(&self.dropped));
-                self.waiting.fetch_add(1, Ordering::SeqCst);
-                std::future::pending().await
-            }
-            PANICS => panic!("a fault"),
-            IS_INTERRUPTED => common::tasks::interrupt::unwind(),
-            WAITS | BLOCKS => {
-                self.waiting.fetch_add(1, Ordering::SeqCst);
-                if transaction.0 == BLOCKS {
-                    common::tasks::block_here(|| {
-                        futures::executor::block_on(self.release.cancelled())
-                    });
+    fn prepare_outcome_of(&self, transaction: TransactionId) -> Answering<'_, PrepareOutcome> {
+        Box::pin(async move {
+            match transaction.0 {
+                0 => Err(failure()),
+                WAITS_FOREVER => {
+                    let _counted = Counted(Arc::clone(&self.dropped));
+                    self.waiting.fetch_add(1, Ordering::SeqCst);
+                    std::future::pending().await
                 }
-                self.release.cancelled().await;
-                Ok(PrepareOutcome::Forbidden)
+                PANICS => panic!("a fault"),
+                IS_INTERRUPTED => common::tasks::interrupt::unwind(),
+                WAITS | BLOCKS => {
+                    self.waiting.fetch_add(1, Ordering::SeqCst);
+                    if transaction.0 == BLOCKS {
+                        common::tasks::block_here(|| {
+                            futures::executor::block_on(self.release.cancelled())
+                        });
+                    }
+                    self.release.cancelled().await;
+                    Ok(PrepareOutcome::Forbidden)
+                }
+                _ => Ok(PrepareOutcome::Decided(Outcome::Aborted)),
             }
-            _ => Ok(PrepareOutcome::Decided(Outcome::Aborted)),
-        }
+        })
     }
 
-    async fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answer<()> {
-        self.note(&transactions);
-        Ok(())
+    fn keep_alive(&self, transactions: Vec<TransactionId>) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(&transactions);
+            Ok(())
+        })
     }
 
-    async fn index_feed(&self, request: IndexFeedRequest) -> Answer<Timestamp> {
-        self.note(&request);
-        Ok(request.up_to)
+    fn index_feed(&self, request: IndexFeedRequest) -> Answering<'_, Timestamp> {
+        Box::pin(async move {
+            self.note(&request);
+            Ok(request.up_to)
+        })
     }
 
-    async fn index_fresh(
+    fn index_fresh(
         &self,
         _: CatalogVersion,
         _: Oid,
         _: RelationId,
         _: Timestamp,
         wait_ms: u32,
-    ) -> Answer<bool> {
-        Ok(wait_ms > 0)
+    ) -> Answering<'_, bool> {
+        Box::pin(async move { Ok(wait_ms > 0) })
     }
 
-    async fn index_lag(&self) -> Answer<Vec<IndexLag>> {
-        Ok(vec![index_lag()])
+    fn index_lag(&self) -> Answering<'_, Vec<IndexLag>> {
+        Box::pin(async move { Ok(vec![index_lag()]) })
     }
 
-    async fn maintenance(&self, _: MaintenanceRequest) -> Answer<MaintenanceReply> {
-        Ok(MaintenanceReply::Done)
+    fn maintenance(&self, _: MaintenanceRequest) -> Answering<'_, MaintenanceReply> {
+        Box::pin(async move { Ok(MaintenanceReply::Done) })
     }
 
-    async fn handover(&self, _: HandoverRequest) -> Answer<HandoverReply> {
-        Ok(HandoverReply::Done)
+    fn handover(&self, _: HandoverRequest) -> Answering<'_, HandoverReply> {
+        Box::pin(async move { Ok(HandoverReply::Done) })
     }
 
-    async fn build_index(
+    fn build_index(
         &self,
         _: CatalogVersion,
         index: Oid,
-    ) -> Answer<Result<u64, WriteOutcome>> {
-        let duplicate = WriteOutcome::Duplicate {
-            at: (0, 1),
-            constraint: Some(Oid(17000)),
-            existing: Bytes::from_static(b"there"),
-            is_contested: false,
-        };
-        Ok(if index == Oid(1) { Ok(12) } else { Err(duplicate) })
+    ) -> Answering<'_, Result<u64, WriteOutcome>> {
+        Box::pin(async move {
+            let duplicate = WriteOutcome::Duplicate {
+                at: (0, 1),
+                constraint: Some(Oid(17000)),
+                existing: Bytes::from_static(b"there"),
+                is_contested: false,
+            };
+            Ok(if index == Oid(1) { Ok(12) } else { Err(duplicate) })
+        })
     }
 
-    async fn sizes(
+    fn sizes(
         &self,
         partitions: Vec<(RelationId, PartitionId)>,
-    ) -> Answer<Vec<PartitionSize>> {
-        Ok(partitions
-            .iter()
-            .map(|(r, p)| PartitionSize {
-                rows: r.0.into(),
-                bytes: p.0,
-                ..PartitionSize::default()
-            })
-            .collect())
+    ) -> Answering<'_, Vec<PartitionSize>> {
+        Box::pin(async move {
+            Ok(partitions
+                .iter()
+                .map(|(r, p)| PartitionSize {
+                    rows: r.0.into(),
+                    bytes: p.0,
+                    ..PartitionSize::default()
+                })
+                .collect())
+        })
     }
 
-    async fn maintain(&self, task: StorageTask) -> Answer<()> {
-        self.note(&task);
-        Ok(())
+    fn maintain(&self, task: StorageTask) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(&task);
+            Ok(())
+        })
     }
 }
 
@@ -455,175 +508,205 @@ impl FakeCatalog {
     }
 }
 
-#[async_trait]
 impl CatalogApi for FakeCatalog {
-    async fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answer<CatalogVersion> {
-        self.note(format!("propose {base} {}", String::from_utf8_lossy(&changes)));
-        Ok(CatalogVersion(base.0 + 1))
-    }
-
-    async fn watch(&self) -> Answer<UpdateStream> {
-        let states =
-            stream::unfold((self.states.subscribe(), true), |(mut states, first)| async move {
-                if !first {
-                    states.changed().await.ok()?;
-                }
-                let state = states.borrow_and_update().clone();
-                Some((
-                    Ok(CatalogUpdate { cluster: CLUSTER, position: POSITION, delta: state }),
-                    (states, false),
-                ))
-            });
-        Ok(states.boxed())
-    }
-
-    async fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answer<()> {
-        self.note(format!("members {group} {epoch} {:?}", members.version));
-        Ok(())
-    }
-
-    async fn remove_worker(&self, worker: WorkerId) -> Answer<CatalogVersion> {
-        Ok(CatalogVersion(worker.0.into()))
-    }
-
-    async fn allocate_session_numbers(&self, count: u32) -> Answer<u64> {
-        Ok(30_000 + u64::from(count))
-    }
-
-    async fn timestamps(&self, count: u32) -> Answer<Timestamp> {
-        self.note(format!("timestamps {count}"));
-        Ok(Timestamp(1000 + u64::from(count)))
-    }
-
-    async fn allocate_ids(&self, count: u32) -> Answer<u64> {
-        self.note(format!("ids {count}"));
-        Ok(20_000 + u64::from(count))
-    }
-
-    async fn sequence(&self, _: Oid, call: SequenceCall) -> Answer<SequenceAnswer> {
-        let SequenceCall::Take(count) = call else { return Err(failure()) };
-        Ok(SequenceAnswer {
-            version: CatalogVersion(7),
-            generation: 3,
-            value: 10,
-            is_called: true,
-            count,
-            increment: 2,
+    fn propose(&self, base: CatalogVersion, changes: Bytes) -> Answering<'_, CatalogVersion> {
+        Box::pin(async move {
+            self.note(format!("propose {base} {}", String::from_utf8_lossy(&changes)));
+            Ok(CatalogVersion(base.0 + 1))
         })
     }
 
-    async fn register(&self, request: Box<RegisterRequest>) -> Answer<Registration> {
-        self.note(format!("register {}", request.address));
-        Ok(Registration {
-            id: WorkerId(4 + request.shards),
-            cluster: CLUSTER,
-            run: RunId(2),
-            position: POSITION,
+    fn watch(&self) -> Answering<'_, UpdateStream> {
+        Box::pin(async move {
+            let states =
+                stream::unfold((self.states.subscribe(), true), |(mut states, first)| async move {
+                    if !first {
+                        states.changed().await.ok()?;
+                    }
+                    let state = states.borrow_and_update().clone();
+                    Some((
+                        Ok(CatalogUpdate { cluster: CLUSTER, position: POSITION, delta: state }),
+                        (states, false),
+                    ))
+                });
+            Ok(states.boxed())
         })
     }
 
-    async fn heartbeat(&self, Heartbeat { worker, .. }: Heartbeat) -> Answer<()> {
-        if worker == WorkerId(9) {
-            return Err(failure());
-        }
-        self.note(format!("heartbeat {worker}"));
-        Ok(())
+    fn report_members(&self, group: GroupId, epoch: u64, members: Members) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(format!("members {group} {epoch} {:?}", members.version));
+            Ok(())
+        })
     }
 
-    async fn renew_schema_lease(
+    fn remove_worker(&self, worker: WorkerId) -> Answering<'_, CatalogVersion> {
+        Box::pin(async move { Ok(CatalogVersion(worker.0.into())) })
+    }
+
+    fn allocate_session_numbers(&self, count: u32) -> Answering<'_, u64> {
+        Box::pin(async move { Ok(30_000 + u64::from(count)) })
+    }
+
+    fn timestamps(&self, count: u32) -> Answering<'_, Timestamp> {
+        Box::pin(async move {
+            self.note(format!("timestamps {count}"));
+            Ok(Timestamp(1000 + u64::from(count)))
+        })
+    }
+
+    fn allocate_ids(&self, count: u32) -> Answering<'_, u64> {
+        Box::pin(async move {
+            self.note(format!("ids {count}"));
+            Ok(20_000 + u64::from(count))
+        })
+    }
+
+    fn sequence(&self, _: Oid, call: SequenceCall) -> Answering<'_, SequenceAnswer> {
+        Box::pin(async move {
+            let SequenceCall::Take(count) = call else { return Err(failure()) };
+            Ok(SequenceAnswer {
+                version: CatalogVersion(7),
+                generation: 3,
+                value: 10,
+                is_called: true,
+                count,
+                increment: 2,
+            })
+        })
+    }
+
+    fn register(&self, request: Box<RegisterRequest>) -> Answering<'_, Registration> {
+        Box::pin(async move {
+            self.note(format!("register {}", request.address));
+            Ok(Registration {
+                id: WorkerId(4 + request.shards),
+                cluster: CLUSTER,
+                run: RunId(2),
+                position: POSITION,
+            })
+        })
+    }
+
+    fn heartbeat(&self, Heartbeat { worker, .. }: Heartbeat) -> Answering<'_, ()> {
+        Box::pin(async move {
+            if worker == WorkerId(9) {
+                return Err(failure());
+            }
+            self.note(format!("heartbeat {worker}"));
+            Ok(())
+        })
+    }
+
+    fn renew_schema_lease(
         &self,
         name: String,
         address: String,
         seen: CatalogVersion,
-    ) -> Answer<LeaseGrant> {
-        self.note(format!("lease {name} {address}"));
-        Ok(LeaseGrant { version: seen, at: Timestamp::MIN, ids: 0 })
+    ) -> Answering<'_, LeaseGrant> {
+        Box::pin(async move {
+            self.note(format!("lease {name} {address}"));
+            Ok(LeaseGrant { version: seen, at: Timestamp::MIN, ids: 0 })
+        })
     }
 
-    async fn await_schema_leases(&self, version: CatalogVersion) -> Answer<()> {
-        self.note(format!("leases {version}"));
-        Ok(())
+    fn await_schema_leases(&self, version: CatalogVersion) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(format!("leases {version}"));
+            Ok(())
+        })
     }
 
-    async fn coordinator_alive(&self, name: String, address: String) -> Answer<()> {
-        self.note(format!("coordinator {name} {address}"));
-        Ok(())
+    fn coordinator_alive(&self, name: String, address: String) -> Answering<'_, ()> {
+        Box::pin(async move {
+            self.note(format!("coordinator {name} {address}"));
+            Ok(())
+        })
     }
 
-    async fn prepares_decided(
+    fn prepares_decided(
         &self,
         group: GroupId,
         up_to: Timestamp,
-    ) -> Answer<Vec<(GroupId, Timestamp)>> {
-        Ok(vec![(group, up_to), (GroupId(1), Timestamp(2))])
+    ) -> Answering<'_, Vec<(GroupId, Timestamp)>> {
+        Box::pin(async move { Ok(vec![(group, up_to), (GroupId(1), Timestamp(2))]) })
     }
 
-    async fn exchange_decisions(
+    fn exchange_decisions(
         &self,
         group: GroupId,
         up_to: Timestamp,
         undecided: Undecided,
-    ) -> Answer<Decisions> {
-        Ok(Decisions { up_to: vec![(group, up_to)], undecided: vec![(group, undecided)] })
+    ) -> Answering<'_, Decisions> {
+        Box::pin(async move {
+            Ok(Decisions { up_to: vec![(group, up_to)], undecided: vec![(group, undecided)] })
+        })
     }
 
-    async fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answer<Timestamp> {
-        self.note(format!("oldest {node} {oldest}"));
-        Ok(Timestamp(oldest.0 - 1))
+    fn oldest_snapshot(&self, node: String, oldest: Timestamp) -> Answering<'_, Timestamp> {
+        Box::pin(async move {
+            self.note(format!("oldest {node} {oldest}"));
+            Ok(Timestamp(oldest.0 - 1))
+        })
     }
 
-    async fn backup(&self, call: Bytes) -> Answer<Bytes> {
-        Ok(call)
+    fn backup(&self, call: Bytes) -> Answering<'_, Bytes> {
+        Box::pin(async move { Ok(call) })
     }
 }
 
 /// One session, number 7, with the secret 8.
 pub(crate) struct FakeCoordinator;
 
-#[async_trait]
 impl CoordinatorApi for FakeCoordinator {
-    async fn statistics(
+    fn statistics(
         &self,
         _: rpc::statistics::StatisticsCall,
-    ) -> Answer<rpc::statistics::Statistics> {
-        Ok(rpc::statistics::Statistics::default())
+    ) -> Answering<'_, rpc::statistics::Statistics> {
+        Box::pin(async move { Ok(rpc::statistics::Statistics::default()) })
     }
 
-    async fn sessions(&self) -> Answer<Vec<SessionInfo>> {
-        Ok(vec![session()])
+    fn sessions(&self) -> Answering<'_, Vec<SessionInfo>> {
+        Box::pin(async move { Ok(vec![session()]) })
     }
 
-    async fn sessions_at(&self, version: CatalogVersion) -> Answer<Vec<SessionInfo>> {
-        if version == CatalogVersion(5) { self.sessions().await } else { Err(failure()) }
+    fn sessions_at(&self, version: CatalogVersion) -> Answering<'_, Vec<SessionInfo>> {
+        Box::pin(async move {
+            if version == CatalogVersion(5) { self.sessions().await } else { Err(failure()) }
+        })
     }
 
-    async fn notify(&self, from: String, notified: Vec<Notified>) -> Answer<()> {
-        if (from.as_str(), notified) == ("me", vec![one_message()]) {
-            Ok(())
-        } else {
-            Err(failure())
-        }
+    fn notify(&self, from: String, notified: Vec<Notified>) -> Answering<'_, ()> {
+        Box::pin(async move {
+            if (from.as_str(), notified) == ("me", vec![one_message()]) {
+                Ok(())
+            } else {
+                Err(failure())
+            }
+        })
     }
 
-    async fn end_session(&self, pid: i32, end: SessionEnd) -> Answer<bool> {
-        Ok(pid == 7 && end == SessionEnd::Connection)
+    fn end_session(&self, pid: i32, end: SessionEnd) -> Answering<'_, bool> {
+        Box::pin(async move { Ok(pid == 7 && end == SessionEnd::Connection) })
     }
 
-    async fn statements(&self) -> Answer<Vec<StatementInfo>> {
-        Ok(Vec::new())
+    fn statements(&self) -> Answering<'_, Vec<StatementInfo>> {
+        Box::pin(async move { Ok(Vec::new()) })
     }
 
-    async fn advisory_locks(&self) -> Answer<Vec<SessionLock>> {
-        Ok(vec![SessionLock {
-            session: 7,
-            key: AdvisoryKey::One(Oid(5), 1),
-            mode: LockMode::Share,
-            serial: 3,
-        }])
+    fn advisory_locks(&self) -> Answering<'_, Vec<SessionLock>> {
+        Box::pin(async move {
+            Ok(vec![SessionLock {
+                session: 7,
+                key: AdvisoryKey::One(Oid(5), 1),
+                mode: LockMode::Share,
+                serial: 3,
+            }])
+        })
     }
 
-    async fn cancel(&self, pid: i32, secret: i32) -> Answer<()> {
-        if (pid, secret) == (7, 8) { Ok(()) } else { Err(failure()) }
+    fn cancel(&self, pid: i32, secret: i32) -> Answering<'_, ()> {
+        Box::pin(async move { if (pid, secret) == (7, 8) { Ok(()) } else { Err(failure()) } })
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{GroupId, ReplicaId, WorkerId};
@@ -14,7 +13,7 @@ use rpc::host_api::{
     Rumour,
 };
 use rpc::route::{CatalogRoute, GroupRoute, Member};
-use rpc::worker_api::{Answer, BatchStream, FragmentRequest, WorkerApi};
+use rpc::worker_api::{Answer, Answering, BatchStream, FragmentRequest, WorkerApi};
 use transport::{Credentials, NetworkTransport};
 
 use crate::fakes::{FakeCatalog, FakeWorker};
@@ -78,54 +77,60 @@ impl FakeHost {
     }
 }
 
-#[async_trait]
 impl HostApi for FakeHost {
-    async fn call(&self, to: Addressee, call: WorkerCall) -> Answer<WorkerReply> {
-        call.run(self.worker(to)?).await
+    fn call(&self, to: Addressee, call: WorkerCall) -> Answering<'_, WorkerReply> {
+        Box::pin(async move { call.run(self.worker(to)?).await })
     }
 
-    async fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answer<BatchStream> {
-        self.worker(to)?.fragment(request).await
+    fn fragment(&self, to: Addressee, request: FragmentRequest) -> Answering<'_, BatchStream> {
+        Box::pin(async move { self.worker(to)?.fragment(request).await })
     }
 
-    async fn call_catalog(
+    fn call_catalog(
         &self,
         context: CatalogContext,
         call: CatalogCall,
-    ) -> Answer<CatalogReply> {
-        call.run(self.catalog(context)?).await
+    ) -> Answering<'_, CatalogReply> {
+        Box::pin(async move { call.run(self.catalog(context)?).await })
     }
 
-    async fn watch_catalog(&self, context: CatalogContext) -> Answer<UpdateStream> {
-        self.catalog(context)?.watch().await
+    fn watch_catalog(&self, context: CatalogContext) -> Answering<'_, UpdateStream> {
+        Box::pin(async move { self.catalog(context)?.watch().await })
     }
 
-    async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
-        let is_leader =
-            if group == GroupId::CATALOG { self.catalog.is_some() } else { self.worker.is_some() };
-        Ok(LeaderReply { is_leader, ..LeaderReply::default() })
+    fn await_leader(&self, group: GroupId) -> Answering<'_, LeaderReply> {
+        Box::pin(async move {
+            let is_leader = if group == GroupId::CATALOG {
+                self.catalog.is_some()
+            } else {
+                self.worker.is_some()
+            };
+            Ok(LeaderReply { is_leader, ..LeaderReply::default() })
+        })
     }
 
-    async fn replicas(&self, worker: WorkerId) -> Answer<Vec<ReplicaStatus>> {
-        let (group, replica) = (GroupId::founded_by(worker), ReplicaId(worker.0.into()));
-        Ok(vec![ReplicaStatus {
-            group,
-            replica,
-            is_leader: true,
-            has_data: true,
-            damage: None,
-            obstacle: None,
-            closed: None,
-            members: Vec::new(),
-            problem: None,
-        }])
+    fn replicas(&self, worker: WorkerId) -> Answering<'_, Vec<ReplicaStatus>> {
+        Box::pin(async move {
+            let (group, replica) = (GroupId::founded_by(worker), ReplicaId(worker.0.into()));
+            Ok(vec![ReplicaStatus {
+                group,
+                replica,
+                is_leader: true,
+                has_data: true,
+                damage: None,
+                obstacle: None,
+                closed: None,
+                members: Vec::new(),
+                problem: None,
+            }])
+        })
     }
 
-    async fn peer(&self, _: PeerCall) -> Answer<Vec<Rumour>> {
-        Ok(Vec::new())
+    fn peer(&self, _: PeerCall) -> Answering<'_, Vec<Rumour>> {
+        Box::pin(async move { Ok(Vec::new()) })
     }
 
-    async fn deliver(&self, message: ReplicaMessage) -> Answer<Bytes> {
-        Ok(message.body)
+    fn deliver(&self, message: ReplicaMessage) -> Answering<'_, Bytes> {
+        Box::pin(async move { Ok(message.body) })
     }
 }

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use common::error::Report;
 use common::ids::{CatalogVersion, GroupId, Timestamp, WorkerId};
@@ -19,7 +18,7 @@ use rpc::host_api::{
 };
 use rpc::route::Locality;
 use rpc::route::{CatalogRoute, GroupRoute, Member};
-use rpc::worker_api::{Answer, BatchStream, FragmentRequest};
+use rpc::worker_api::{Answer, Answering, BatchStream, FragmentRequest};
 
 use crate::fakes::{FakeCatalog, FakeWorker, batch};
 
@@ -139,67 +138,76 @@ impl ScriptedHost {
     }
 }
 
-#[async_trait]
 impl HostApi for ScriptedHost {
-    async fn call(&self, _: Addressee, call: WorkerCall) -> Answer<WorkerReply> {
-        self.admit(call.follower_snapshot().is_some()).await?;
-        call.run(&FakeWorker::default()).await
+    fn call(&self, _: Addressee, call: WorkerCall) -> Answering<'_, WorkerReply> {
+        Box::pin(async move {
+            self.admit(call.follower_snapshot().is_some()).await?;
+            call.run(&FakeWorker::default()).await
+        })
     }
 
     /// One batch, and then silence.
-    async fn fragment(&self, _: Addressee, _: FragmentRequest) -> Answer<BatchStream> {
-        self.admit(false).await?;
-        Ok(futures::stream::iter([Ok(batch(0, 1))]).chain(futures::stream::pending()).boxed())
+    fn fragment(&self, _: Addressee, _: FragmentRequest) -> Answering<'_, BatchStream> {
+        Box::pin(async move {
+            self.admit(false).await?;
+            Ok(futures::stream::iter([Ok(batch(0, 1))]).chain(futures::stream::pending()).boxed())
+        })
     }
 
-    async fn call_catalog(
+    fn call_catalog(
         &self,
         context: CatalogContext,
         call: CatalogCall,
-    ) -> Answer<CatalogReply> {
-        let reply = match call {
-            CatalogCall::Timestamps { count } => {
-                let counts = &mut self.1.state.lock().counts;
-                counts.push(count);
-                CatalogReply::Timestamps(Timestamp(1_000 * counts.len() as u64))
+    ) -> Answering<'_, CatalogReply> {
+        Box::pin(async move {
+            let reply = match call {
+                CatalogCall::Timestamps { count } => {
+                    let counts = &mut self.1.state.lock().counts;
+                    counts.push(count);
+                    CatalogReply::Timestamps(Timestamp(1_000 * counts.len() as u64))
+                }
+                CatalogCall::Propose { .. } => {
+                    self.1.state.lock().proposals.push(context.proposal);
+                    CatalogReply::Propose(CatalogVersion(2))
+                }
+                _ => CatalogReply::Heartbeat(()),
+            };
+            self.admit(false).await.map(|()| reply)
+        })
+    }
+
+    fn watch_catalog(&self, _: CatalogContext) -> Answering<'_, UpdateStream> {
+        Box::pin(async move {
+            self.admit(false).await?;
+            Ok(FakeCatalog::default().watch().await?.chain(futures::stream::pending()).boxed())
+        })
+    }
+
+    fn await_leader(&self, group: GroupId) -> Answering<'_, LeaderReply> {
+        Box::pin(async move {
+            self.1.state.lock().searched = Some(tokio::time::Instant::now());
+            if self.1.state.lock().silent.contains(self.0) {
+                std::future::pending::<()>().await;
             }
-            CatalogCall::Propose { .. } => {
-                self.1.state.lock().proposals.push(context.proposal);
-                CatalogReply::Propose(CatalogVersion(2))
+            let is_leader = self.1.state.lock().leader == Some(self.0);
+            if !is_leader {
+                tokio::time::sleep(Duration::from_millis(5)).await;
             }
-            _ => CatalogReply::Heartbeat(()),
-        };
-        self.admit(false).await.map(|()| reply)
+            let known = if group == GroupId::CATALOG { "abc" } else { "" };
+            let catalog_addresses = known.chars().map(String::from).collect();
+            Ok(LeaderReply { is_leader, catalog_addresses, worker: None })
+        })
     }
 
-    async fn watch_catalog(&self, _: CatalogContext) -> Answer<UpdateStream> {
-        self.admit(false).await?;
-        Ok(FakeCatalog::default().watch().await?.chain(futures::stream::pending()).boxed())
+    fn replicas(&self, _: WorkerId) -> Answering<'_, Vec<ReplicaStatus>> {
+        Box::pin(async move { Err(Report::internal("no route asks for this")) })
     }
 
-    async fn await_leader(&self, group: GroupId) -> Answer<LeaderReply> {
-        self.1.state.lock().searched = Some(tokio::time::Instant::now());
-        if self.1.state.lock().silent.contains(self.0) {
-            std::future::pending::<()>().await;
-        }
-        let is_leader = self.1.state.lock().leader == Some(self.0);
-        if !is_leader {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        let known = if group == GroupId::CATALOG { "abc" } else { "" };
-        let catalog_addresses = known.chars().map(String::from).collect();
-        Ok(LeaderReply { is_leader, catalog_addresses, worker: None })
+    fn peer(&self, _: PeerCall) -> Answering<'_, Vec<Rumour>> {
+        Box::pin(async move { Ok(Vec::new()) })
     }
 
-    async fn replicas(&self, _: WorkerId) -> Answer<Vec<ReplicaStatus>> {
-        Err(Report::internal("no route asks for this"))
-    }
-
-    async fn peer(&self, _: PeerCall) -> Answer<Vec<Rumour>> {
-        Ok(Vec::new())
-    }
-
-    async fn deliver(&self, _: ReplicaMessage) -> Answer<Bytes> {
-        Err(Report::internal("no route asks for this"))
+    fn deliver(&self, _: ReplicaMessage) -> Answering<'_, Bytes> {
+        Box::pin(async move { Err(Report::internal("no route asks for this")) })
     }
 }

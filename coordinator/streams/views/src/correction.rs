@@ -33,7 +33,7 @@ pub struct Scoped<'a> {
 }
 
 impl<'a> Scoped<'a> {
-    pub(crate) fn new(session: &'a mut SessionState) -> Self {
+    pub fn new(session: &'a mut SessionState) -> Self {
         Self { session, given: None, snapshot: None }
     }
 

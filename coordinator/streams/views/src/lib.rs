@@ -39,6 +39,7 @@ mod store;
 mod touched;
 mod weighted;
 
+pub use correction::Scoped;
 pub use plan::{check, count};
 pub use status::{Status, await_built, status};
 pub use store::{STATE_COLUMNS, STATE_SCHEMA, state_name, view_of_state};

@@ -72,18 +72,17 @@ pub fn applies(prepared: &Prepared) -> bool {
         }
 }
 
-/// The statement to run, and the session to run it in. That must be in a block.
-pub fn choose<'a, 's: 'a>(
+/// The statement to run in `session`, which must be in a block.
+pub fn choose<'a>(
     programs: &'a Programs,
-    session: &'s mut SessionState,
+    session: &'a mut Scoped<'_>,
     prepared: &'a Arc<Prepared>,
     parameters: &'a [Datum],
-) -> BoxFuture<'a, Result<(Scoped<'s>, Arc<Prepared>), Report>> {
+) -> BoxFuture<'a, Result<Arc<Prepared>, Report>> {
     Box::pin(async move {
-        let mut session = Scoped::new(session);
         // A serializable transaction must note the rows that a view is made of.
         if session.schema_changes.is_some() || session.transaction.reads().is_some() {
-            return Ok((session, Arc::clone(prepared)));
+            return Ok(Arc::clone(prepared));
         }
         let snapshot = match session.transaction.snapshot() {
             Some(kept) => Arc::clone(kept),
@@ -95,9 +94,9 @@ pub fn choose<'a, 's: 'a>(
         let mut chosen = Vec::new();
         for view in &prepared.incremental_views {
             let Some(program) = programs.of(prepared.view.state(), *view) else { continue };
-            match correction(&mut session, &program, &snapshot, (prepared, parameters)).await {
+            match correction(session, &program, &snapshot, (prepared, parameters)).await {
                 Ok(Some(correction)) => {
-                    chosen.push((*view, give(&mut session, prepared, *view, correction)?))
+                    chosen.push((*view, give(session, prepared, *view, correction)?))
                 }
                 Ok(None) => {}
                 Err(error) if error.sqlstate == SqlState::QUERY_CANCELED => return Err(error),
@@ -105,10 +104,9 @@ pub fn choose<'a, 's: 'a>(
             }
         }
         if chosen.is_empty() {
-            return Ok((session, Arc::clone(prepared)));
+            return Ok(Arc::clone(prepared));
         }
-        let variant = variant(&session, prepared, &chosen)?;
-        Ok((session, Arc::new(variant)))
+        Ok(Arc::new(variant(session, prepared, &chosen)?))
     })
 }
 
