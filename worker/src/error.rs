@@ -15,7 +15,7 @@ pub enum WorkerError {
     /// The sender planned with a map that is no longer (or not yet) this worker's.
     #[error("partition map is stale")]
     StaleMap,
-    /// See [`rpc::locks::AfterTableWait::Reread`].
+    /// See [`rpc::locks::LockWait::restarts`].
     #[error("the statement has waited for a table lock")]
     TableWaited,
     /// A cycle of waiting sessions, of which this one is ended.
@@ -159,7 +159,7 @@ impl SqlError for WorkerError {
 
     fn retryable(&self) -> bool {
         match self {
-            Self::StaleMap => true,
+            Self::StaleMap | Self::TableWaited => true,
             Self::Remote(e) => e.retryable,
             _ => false,
         }

@@ -11,8 +11,7 @@ pub const REFUSED: SqlState = SqlState::SQLSERVER_REJECTED_ESTABLISHMENT_OF_SQLC
 /// out.
 pub const NOT_LEADER: SqlState = SqlState::CANNOT_CONNECT_NOW;
 
-/// The code of a write that is refused under [`crate::locks::AfterTableWait::Reread`]. No client
-/// gets it.
+/// The code of a request that is refused under [`crate::locks::LockWait::restarts`].
 pub const TABLE_WAITED: SqlState = SqlState::own(*b"55W01");
 
 /// Whether a call may have been carried out although it failed.

@@ -200,29 +200,11 @@ pub struct LockWait {
     pub session: i32,
     /// A wait that lasts longer looks for a deadlock.
     pub deadlock_ms: u32,
-    /// A worker that does not know the field goes on.
-    #[serde(default, skip_serializing_if = "AfterTableWait::goes_on")]
-    pub after_table_wait: AfterTableWait,
-}
-
-/// What becomes of a write that has waited for a table's lock. PostgreSQL takes that lock before it
-/// binds a statement and reads its rows, whereas a worker hears of the statement afterwards.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum AfterTableWait {
-    /// Its sender cannot repeat its work.
-    #[default]
-    GoOn,
-    /// It is refused as stale if the schema has changed during the wait.
-    Rebind,
-    /// The same, and otherwise it is refused with [`crate::error::TABLE_WAITED`], because it
-    /// follows from rows that were read before the wait. Its transaction keeps the lock.
-    Reread,
-}
-
-impl AfterTableWait {
-    fn goes_on(&self) -> bool {
-        *self == Self::GoOn
-    }
+    /// Whether a request that has waited for a table's lock is refused with
+    /// [`crate::error::TABLE_WAITED`], so that its statement can begin again. PostgreSQL takes that
+    /// lock before it binds a statement and reads its rows. An older worker goes on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restarts: bool,
 }
 
 impl LockWait {
@@ -235,8 +217,7 @@ impl LockWait {
 
     /// Nobody's wait.
     pub const fn new(limit: WaitLimit) -> Self {
-        let after_table_wait = AfterTableWait::GoOn;
-        Self { limit, session: 0, deadlock_ms: Self::DEADLOCK_MS, after_table_wait }
+        Self { limit, session: 0, deadlock_ms: Self::DEADLOCK_MS, restarts: false }
     }
 
     /// The same session's wait with another limit.

@@ -3,7 +3,7 @@
 //! 1. opens a block for a statement with triggers or foreign keys, unless there is one;
 //! 2. runs it, by the point path or a plan, between its BEFORE triggers and [`end_statement`];
 //! 3. undoes it (`start`) and runs it again if it met a row that another transaction has changed
-//!    (`attempt`), a stale partition map or a conflicting schema change;
+//!    (`attempt`), a stale partition map, a conflicting schema change or a locked table;
 //! 4. ends its own block, and redacts the error.
 //!
 //! Utility statements go back to the dispatcher, through `StatementRunner`. A future is as large as
@@ -22,13 +22,15 @@ use common::sqlstate::SqlState;
 use compiler::bound::BoundStatement;
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use rpc::error::TABLE_WAITED;
+use rpc::locks::LockMode;
 use schema::isolation::concurrent_change;
 use syntax::statement::Statement;
 
-use self::attempt::{Attempt, AttemptScope, note_table_wait};
+use self::attempt::{Attempt, AttemptScope};
 use self::start::{Locks, StatementStart};
 use crate::constraints::foreign_keys;
-use crate::locks::for_update;
+use crate::locks::{for_update, lock_table};
 use crate::point::PointPlan;
 use crate::prepared::Prepared;
 use crate::read::by_rows::Wanted;
@@ -49,6 +51,9 @@ const ATTEMPTS_MAX: u32 = 100;
 /// So many attempts end at their first changed row. A statement that locks its rows one by one gets
 /// only one row further that way.
 const SHORT_ATTEMPTS: u32 = 3;
+/// How often a statement begins again after a wait for a table's lock. After the first it holds the
+/// tables that it names, and can only meet locks of partitions and of referenced tables.
+const RESTARTS_MAX: u8 = 3;
 
 /// Who runs a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -102,6 +107,8 @@ struct Running {
     start: StatementStart,
     /// Whether the transaction block was opened for this statement, and ends with it.
     owns_block: bool,
+    /// How often it may still begin again because it has waited for a table's lock.
+    restarts_left: u8,
 }
 
 impl Running {
@@ -113,7 +120,27 @@ impl Running {
     ) -> Self {
         let owns_block = prepared.has_consequences && session.open_block(true);
         let start = StatementStart::new(session, &prepared);
-        Self { prepared, parameters, origin, start, owns_block }
+        let restarts_left = match prepared.bound.statement {
+            BoundStatement::Utility(_) | BoundStatement::Call(_) | BoundStatement::Cursor(_) => 0,
+            _ => RESTARTS_MAX,
+        };
+        Self { prepared, parameters, origin, start, owns_block, restarts_left }
+    }
+
+    /// Before an attempt that follows a wait for a table's lock: takes the locks that PostgreSQL
+    /// takes before a statement, so that this one does not wait for the next holder too.
+    async fn lock_written_tables(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        txn::commit_phase::end();
+        self.restarts_left = self.restarts_left.saturating_sub(1);
+        for table in self.prepared.bound.statement.written_tables().flatten().unwrap_or_default() {
+            self.owns_block |= session.open_block(true);
+            lock_table::lock_where_live(session, table, LockMode::RowExclusive).await?;
+        }
+        session.coordinator.await_committed_changes().await
+    }
+
+    fn relations(&self) -> impl Iterator<Item = Oid> {
+        self.prepared.bound.accesses.relations.iter().map(|access| access.relation)
     }
 
     /// Undoes a void attempt and makes further ones, until one stands.
@@ -133,7 +160,6 @@ impl Running {
             attempt.is_void = false;
             attempt.goes_on = attempts >= SHORT_ATTEMPTS && self.prepared.bound.calls_routines;
             result = run(session, &self.prepared, &self.parameters, self.origin).await;
-            note_table_wait(session, &mut result);
         }
         if session.statement.attempt.is_void { Err(concurrent_change(false)) } else { result }
     }
@@ -153,24 +179,34 @@ impl Routed for Running {
     }
 
     async fn attempt(&mut self, session: &mut SessionState) -> Result<StatementResult, Report> {
-        let first = Attempt::first(session, &self.prepared, self.owns_block);
+        session.transaction.refuse_replaced(&session.coordinator, self.relations())?;
+        let (owns_block, restarts) = (self.owns_block, self.restarts_left > 0);
+        let first = Attempt { owns_block, restarts, ..Attempt::default() };
         let outer = std::mem::replace(&mut session.statement.attempt, first);
         let mut result = run(session, &self.prepared, &self.parameters, self.origin).await;
-        note_table_wait(session, &mut result);
         if session.statement.attempt.is_void {
             result = Box::pin(self.run_again(session, result)).await;
         }
         self.owns_block = std::mem::replace(&mut session.statement.attempt, outer).owns_block;
+        // A statement that was cancelled has left its own attempt behind.
+        session.statement.attempt.restarts &= self.origin == Origin::Nested;
+        if result.is_ok() {
+            session.transaction.note_used(self.relations());
+        }
         result
     }
 
     async fn reroute(&mut self, session: &mut SessionState, refusal: Report) -> Result<(), Report> {
+        let has_waited = refusal.sqlstate == TABLE_WAITED;
         // A statement of one of its functions has failed, and has taken the block's work with it.
         if session.transaction.is_failed() {
-            return Err(refusal);
+            return Err(if has_waited { stale_map::stale() } else { refusal });
         }
         // One worker may have carried out its part where another refused.
         self.start.restore(session, Locks::Release).await?;
+        if has_waited {
+            self.lock_written_tables(session).await?;
+        }
         let again = prepare_again(session, &self.prepared)?;
         if self.origin == Origin::Client && session.is_described {
             self.prepared.require_columns(again.columns())?;

@@ -55,7 +55,9 @@ pub(crate) async fn retrying<W: Routed>(
             }
             outcome => return outcome,
         };
-        Box::pin(pause(&session.coordinator, version)).await;
+        if refusal.sqlstate != rpc::error::TABLE_WAITED {
+            Box::pin(pause(&session.coordinator, version)).await;
+        }
         let has_changed = session.coordinator.cache.current().schema_version() > version;
         idle = if has_changed { 0 } else { idle + 1 };
         Box::pin(work.reroute(session, refusal)).await?;

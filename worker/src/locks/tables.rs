@@ -7,7 +7,7 @@
 //! 1. Who locks the table announces it ([`super::LockTable::announce_table`]). From now on every
 //!    writer, and everybody who locks rows, takes ROW EXCLUSIVE or ROW SHARE on the table too
 //!    ([`Core::enter_table`]), and so waits in the same queue as everybody else. A writer that has
-//!    waited may have to begin again ([`AfterTableWait`]).
+//!    waited may have to begin again ([`LockWait::restarts`]).
 //! 2. It enters ROW SHARE for those who have locked rows before, and takes its own mode in the lock
 //!    table.
 //! 3. A mode that no writer may be beside waits for the writers that were there before the
@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, RelationId, Timestamp};
-use rpc::locks::{AfterTableWait, EndOfWait, LockMode, LockTarget, LockWait, WaitLimit};
+use rpc::locks::{EndOfWait, LockMode, LockTarget, LockWait, WaitLimit};
 use rpc::worker_api::{LockTableRequest, PartitionWrites, ReadAt, ReadContext};
 use smallvec::SmallVec;
 use tokio::time::Instant;
@@ -159,7 +159,6 @@ impl Core {
         wait: LockWait,
     ) -> Result<()> {
         let key = LockKey::Table(relation);
-        let schema = self.cache.peek().schema_version();
         // The holder may be the session's own last transaction, whose outcome is on the way.
         if self.take_now(held, &key, mode).await? {
             return Ok(());
@@ -171,13 +170,7 @@ impl Core {
             wait
         };
         held.take(key, mode, wait).await?;
-        match wait.after_table_wait {
-            _ if mode != LockMode::RowExclusive => Ok(()),
-            AfterTableWait::GoOn => Ok(()),
-            _ if self.cache.peek().schema_version() > schema => Err(WorkerError::StaleMap),
-            AfterTableWait::Rebind => Ok(()),
-            AfterTableWait::Reread => Err(WorkerError::TableWaited),
-        }
+        if wait.restarts { Err(WorkerError::TableWaited) } else { Ok(()) }
     }
 
     /// Waits for whoever keeps readers from a table. A snapshot from before that may be too old for

@@ -11,7 +11,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use common::user_types::UserType;
-use executor::locks::lock_table::lock_to_drop;
+use executor::locks::lock_table::lock_where_live;
 use executor::result::StatementResult;
 use executor::session::SessionState;
 use rpc::worker_api::LockMode;
@@ -22,7 +22,6 @@ use syntax::clause::object_kind::ObjectKind;
 use syntax::statement::object::{DropObjects, ObjectType};
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
-use crate::change::table_locks::locked_members;
 use crate::change::transaction::{refuse_pending, refuse_pending_drops};
 use crate::database::drop_schema;
 use crate::dependency::constant_dependents::drop_naming;
@@ -106,9 +105,16 @@ async fn lock_indexed_tables(
     for name in names {
         let context = DdlContext::of(session);
         let Some(index) = context.index(name)? else { continue };
-        let table = context.state.table(index.table);
-        if index.unique || table.is_some_and(|table| table.is_declaratively_partitioned()) {
-            locked_members(session, index.table, LockMode::ShareUpdateExclusive).await?;
+        let table = context.state.table_ref(index.table);
+        if !index.unique && !table.is_some_and(|table| table.is_declaratively_partitioned()) {
+            continue;
+        }
+        let mut pending = vec![index.table];
+        while let Some(table) = pending.pop() {
+            lock_where_live(session, table, LockMode::ShareUpdateExclusive).await?;
+            let state = session.state();
+            let partitions = state.children(table).filter(|it| it.partition_bound.is_some());
+            pending.extend(partitions.map(|partition| partition.oid));
         }
     }
     Ok(())
@@ -181,7 +187,7 @@ async fn are_locked(
     for table in gone.iter().filter_map(|oid| context.state.table(*oid)) {
         refuse_pending(session, &table, "DROP TABLE").await?;
         if !session.schema_changes.as_ref().is_some_and(|changes| changes.has_made(&table)) {
-            lock_to_drop(session, table.oid).await?;
+            lock_where_live(session, table.oid, LockMode::AccessExclusive).await?;
         }
         if session.state().table(table.oid).is_none_or(|now| now != table) {
             return Ok(false);

@@ -3,8 +3,7 @@
 //! A statement finds its rows at a snapshot, and then locks them. Under READ COMMITTED, a row that
 //! another transaction has changed in between voids the attempt ([`row_changed`]). The driver then
 //! undoes all that the attempt has done ([`super::start`]), and makes another one at a new
-//! snapshot. The locks stay, so the rows that were locked cannot change again, and this ends. A
-//! wait for the lock of a table that the statement writes voids the attempt too.
+//! snapshot. The locks stay, so the rows that were locked cannot change again, and this ends.
 
 use std::sync::{Arc, Weak};
 
@@ -14,7 +13,6 @@ use common::ids::CatalogVersion;
 use compiler::bound::BoundStatement;
 use parking_lot::Mutex;
 use planner::StatementRows;
-use rpc::locks::AfterTableWait;
 use rpc::worker_api::{ReadAt, Reading, ReadingTransaction};
 use schema::isolation::concurrent_change;
 use txn::snapshots::Snapshot;
@@ -54,22 +52,8 @@ pub(crate) struct Attempt {
     pub widenings: usize,
     /// Whether the transaction block was opened for the statement, and ends with it.
     pub owns_block: bool,
-    pub after_table_wait: AfterTableWait,
-}
-
-impl Attempt {
-    /// The first one of a statement.
-    pub(super) fn first(session: &SessionState, prepared: &Prepared, owns_block: bool) -> Self {
-        let after_table_wait = match prepared.bound.statement {
-            BoundStatement::Utility(_) | BoundStatement::Call(_) => AfterTableWait::GoOn,
-            // These would read the same again: rows under their locks, or the block's snapshot.
-            _ if prepared.point.is_some() || session.transaction.snapshot().is_some() => {
-                AfterTableWait::Rebind
-            }
-            _ => AfterTableWait::Reread,
-        };
-        Self { owns_block, after_table_wait, ..Self::default() }
-    }
+    /// See [`rpc::locks::LockWait::restarts`].
+    pub restarts: bool,
 }
 
 /// A snapshot, and the transaction's writes that are seen with it.
@@ -288,16 +272,6 @@ pub(crate) fn row_changed(session: &mut SessionState, is_deleted: bool) -> Resul
 pub(crate) fn void(session: &mut SessionState) -> Report {
     session.statement.attempt.is_void = true;
     concurrent_change(false)
-}
-
-/// Voids the attempt if its error says that it has waited for a table's lock. The next one runs in
-/// a block, which keeps the lock: otherwise it could wait again and again.
-pub(super) fn note_table_wait<T>(session: &mut SessionState, result: &mut Result<T, Report>) {
-    if result.as_ref().is_err_and(|error| error.sqlstate == rpc::error::TABLE_WAITED) {
-        txn::commit_phase::end();
-        session.open_statement_block();
-        *result = Err(void(session));
-    }
 }
 
 impl SessionState {

@@ -169,15 +169,14 @@ pub async fn lock_table(
     lock_following(session, table, wanted, |_, _| true).await
 }
 
-/// Locks a table that is being dropped at the workers that are up. Whatever one that is down still
-/// writes goes with the table: it learns of the drop from the catalog when it returns, and removes
-/// the rows then.
-pub async fn lock_to_drop(session: &mut SessionState, table: Oid) -> Result<(), Report> {
-    let wanted = LockRequest {
-        mode: LockMode::AccessExclusive,
-        stops_readers: false,
-        wait: session.lock_wait(),
-    };
+/// The same at the workers that are up. That is enough to drop a table: a worker that is down learns
+/// of the drop from the catalog when it returns, and removes the rows then.
+pub async fn lock_where_live(
+    session: &mut SessionState,
+    table: Oid,
+    mode: LockMode,
+) -> Result<(), Report> {
+    let wanted = LockRequest { mode, stops_readers: false, wait: session.lock_wait() };
     lock_following(session, table, wanted, CatalogState::is_live).await
 }
 

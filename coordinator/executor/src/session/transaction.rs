@@ -7,7 +7,6 @@ use common::error::Report;
 use common::ids::{CatalogVersion, Timestamp};
 use common::sqlstate::SqlState;
 use futures::future::BoxFuture;
-use rpc::locks::AfterTableWait;
 use rpc::worker_api::{LockWait, ReadAt, Reading, WaitLimit};
 use schema::isolation::Modes;
 use schema::write_set::{Refusal, WriteSet};
@@ -269,8 +268,6 @@ impl SessionState {
     /// A statement has failed: an open block takes nothing more, and by itself it leaves nothing.
     pub fn statement_failed(&mut self) {
         self.transaction.statement_failed();
-        // A cancelled statement has not ended its attempt.
-        self.statement.attempt.after_table_wait = AfterTableWait::GoOn;
         if !self.settings_scope.is_open() {
             self.set_by_functions.lock().clear();
         }
@@ -307,7 +304,7 @@ impl SessionState {
                 .map_or(WaitLimit::Forever, |limit| WaitLimit::Millis(millis(limit))),
             session: self.connected.pid,
             deadlock_ms: timeouts.deadlock.map_or(LockWait::DEADLOCK_MS, millis),
-            after_table_wait: self.statement.attempt.after_table_wait,
+            restarts: self.statement.attempt.restarts,
         }
     }
 

@@ -32,7 +32,11 @@ type Route = (GroupId, RelationId, PartitionRef);
 
 /// Whether a group has refused a request because it knows a newer partition map.
 pub fn is_stale(error: &Report) -> bool {
-    error.retryable && error.sqlstate == SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+    error.retryable
+        && matches!(
+            error.sqlstate,
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE | rpc::error::TABLE_WAITED
+        )
 }
 
 /// The partitions that a transaction has written, in the order of its first writes.

@@ -18,6 +18,7 @@ check { SELECT 'ticket' AS place, * FROM ticket UNION ALL SELECT 'archive', * FR
 session s1
 setup { BEGIN; }
 step lock { LOCK ticket, archive IN SHARE ROW EXCLUSIVE MODE; }
+step exclude { LOCK ticket IN EXCLUSIVE MODE; }
 step add { INSERT INTO ticket VALUES (2, true); }
 step reload { TRUNCATE ticket; INSERT INTO ticket VALUES (2, true); }
 step redirect { CREATE OR REPLACE VIEW inbox AS TABLE archive; }
@@ -33,6 +34,9 @@ step close { UPDATE ticket SET is_open = false; }
 step purge { WITH gone AS (DELETE FROM ticket RETURNING *) INSERT INTO archive TABLE gone; }
 step merge { MERGE INTO ticket t USING (SELECT 2 AS n) s ON t.n = s.n WHEN MATCHED THEN UPDATE SET is_open = false WHEN NOT MATCHED THEN INSERT VALUES (2, false); }
 step nested { DO $$ BEGIN INSERT INTO ticket SELECT max(n) + 1, false FROM ticket; EXCEPTION WHEN OTHERS THEN NULL; END $$; }
+step hold { SELECT * FROM ticket ORDER BY n FOR UPDATE; }
+step open { BEGIN; DECLARE c CURSOR FOR SELECT * FROM ticket; FETCH c; }
+step current { DELETE FROM ticket WHERE CURRENT OF c; }
 step by_view { INSERT INTO inbox VALUES (7, true); }
 step store { INSERT INTO archive VALUES (7, true); }
 step become { SET ROLE iso_porter; }
@@ -50,3 +54,8 @@ permutation reload merge commit
 permutation lock redirect by_view commit
 permutation lock scale store commit
 permutation become lock revoke plain commit leave
+permutation exclude add close commit
+permutation exclude add hold commit
+permutation lock open current commit end
+permutation lock add redirect by_view commit
+permutation become lock add revoke plain commit leave
