@@ -32,7 +32,7 @@ pub fn check(session: &SessionState, bound: &Bound) -> Result<(), Report> {
 
 /// 0A000 for a statement that the running function must not run, because it is STABLE or IMMUTABLE.
 pub fn check_in_function(session: &SessionState, prepared: &Prepared) -> Result<(), Report> {
-    if !session.calls.snapshot.upgrade().is_some_and(|snapshot| snapshot.is_of_function) {
+    if !session.is_in_stable_function() {
         return Ok(());
     }
     let bound = &prepared.bound;

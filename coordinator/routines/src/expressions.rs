@@ -221,8 +221,10 @@ impl Interpreter<'_> {
         let ([column], Some(&[expr])) = (query.columns.as_slice(), row.as_deref()) else {
             return Ok(bound);
         };
-        let needs_query = self.session.calls.steps.is_empty()
-            && (prepared.denied.is_some() || calls_share_snapshot(&prepared.view, [expr]));
+        let needs_snapshot =
+            !self.session.is_in_stable_function() && calls_share_snapshot(&prepared.view, [expr]);
+        let needs_query =
+            self.session.calls.steps.is_empty() && (prepared.denied.is_some() || needs_snapshot);
         if needs_query || !prepared.bound.locking.is_empty() {
             return Ok(bound);
         }

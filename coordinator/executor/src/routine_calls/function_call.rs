@@ -31,6 +31,13 @@ impl FunctionSnapshot {
     }
 }
 
+impl SessionState {
+    /// Whether a STABLE or IMMUTABLE function runs, whose calls all share its snapshot.
+    pub fn is_in_stable_function(&self) -> bool {
+        self.calls.snapshot.upgrade().is_some_and(|snapshot| snapshot.is_of_function)
+    }
+}
+
 /// A call, from its beginning to its end.
 pub(crate) struct FunctionCall {
     outer: Weak<FunctionSnapshot>,
