@@ -15,6 +15,7 @@
 //! | [`claims`] | which schema changes conflict |
 //! | `index_changes` | which reads keep their plans when indexes change |
 //! | `storage_changes` | what old snapshots read of a table that has got another key space |
+//! | `replaced_tables` | which tables have lost rows that an old snapshot has read |
 //! | `outdated_writers` | which writers must bind their statements again after a commit |
 //! | [`rebalancing`] | plans, and the partitions that are moving or have moved |
 //! | `lookups::placements` | which nodes and groups suit a placement, and the layout that a table has |
@@ -48,6 +49,7 @@ mod policies;
 mod projection;
 pub mod rebalancing;
 mod renumbering;
+mod replaced_tables;
 mod roles;
 mod row_types;
 mod statistics;

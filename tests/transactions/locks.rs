@@ -467,6 +467,47 @@ fn snapshots_miss_no_rows_of_partitions_that_go() {
     }
 }
 
+/// The same holds for other changes after which a name would lead a snapshot to fewer rows or
+/// values. Its own changes, and those of tables that it has not read, do not end it.
+#[test]
+fn snapshots_miss_no_rows_of_tables_that_are_replaced() {
+    let (_directory, partita) = start(1);
+    let (mut reader, mut other) = (connect(partita.address()), connect(partita.address()));
+    let plain = "create table t (a int); insert into t values (1)";
+    let swap = "create table n as table t; drop table t; alter table n rename to t";
+    let column = "alter table t add b int; update t set b = a; alter table t drop a; \
+                  alter table t rename b to a";
+    let inherited =
+        "create table t (a int); create table c () inherits (t); insert into c values (1)";
+    let default = "create table t (a int) partition by list (a); \
+                   create table d partition of t default; insert into t values (1)";
+    let moved = "create table c as table d; delete from d; \
+                 alter table t attach partition c for values in (1)";
+    let read = "select count(*) from t where a = 1";
+    for (tables, change) in [
+        (plain, swap),
+        (plain, column),
+        (inherited, "alter table c no inherit t"),
+        (inherited, "drop table c"),
+        (default, moved),
+    ] {
+        other.execute_all(tables).unwrap();
+        run(&mut reader, "begin isolation level repeatable read");
+        assert_eq!(number(&mut reader, read), 1);
+        other.execute_all(change).unwrap();
+        assert_eq!(code(&reader.execute(read)), "40001", "{change}");
+        run(&mut reader, "rollback");
+        run(&mut other, "drop table if exists t, c cascade");
+    }
+    other.execute_all(plain).unwrap();
+    run(&mut reader, "begin isolation level repeatable read");
+    assert_eq!(number(&mut reader, read), 1);
+    other.execute_all("create table unread (a int); alter table t add c int").unwrap();
+    assert_eq!(number(&mut reader, read), 1);
+    reader.execute_all(swap).unwrap();
+    assert_eq!(number(&mut reader, read), 1);
+}
+
 /// Sessions are seen, cancelled and ended from any coordinator, and a cancel request may come to
 /// any.
 #[test]

@@ -9,6 +9,7 @@
 //! undone at once, so that its locks are free.
 
 pub mod deferred;
+mod used_tables;
 
 use std::sync::Arc;
 
@@ -28,6 +29,7 @@ use crate::exported_snapshots::Exporter;
 use crate::snapshots::Snapshot;
 use crate::transaction::{Committed, Mark, SerializableReads, Transaction, late_refusal};
 use crate::transaction_block::deferred::{Deferred, DeferredMark, Task};
+use crate::transaction_block::used_tables::UsedTables;
 
 struct Savepoint {
     name: String,
@@ -49,6 +51,8 @@ struct Block {
     stale: Option<Timestamp>,
     /// Of a serializable block. They stay while its snapshot is exchanged.
     reads: Option<SerializableReads>,
+    /// From its first statement under a snapshot that it keeps.
+    used_tables: Option<UsedTables>,
     transaction: Option<Transaction>,
     savepoints: Vec<Savepoint>,
     /// What foreign keys demand before the commit.
@@ -265,6 +269,7 @@ impl TransactionBlock {
             snapshot: None,
             stale: None,
             reads: None,
+            used_tables: None,
             transaction: None,
             savepoints: Vec::new(),
             deferred: Deferred::default(),

@@ -207,17 +207,16 @@ impl TableProvider for TableTree {
     }
 }
 
-/// 40001 for a snapshot from before a partition was taken from a table, at any level: its rows
-/// were the table's then.
+/// 40001 for a snapshot from before a partition was taken from a table: its rows were the table's
+/// then.
 pub fn refuse_older_snapshot(statement: &Reader<'_>, table: &Table) -> Result<()> {
     let ReadAt::Snapshot(at) = statement.read.at else { return Ok(()) };
-    if at >= statement.catalog.made_at() || !table.is_declaratively_partitioned() {
-        return Ok(());
-    }
-    for partition in statement.catalog.children(table.oid) {
-        refuse_older_snapshot(statement, partition)?;
-    }
-    match statement.catalog.partition_map(table.storage).is_some_and(|map| at < map.raised_at) {
+    let map = if table.is_declaratively_partitioned() {
+        statement.catalog.partition_map(table.storage)
+    } else {
+        None
+    };
+    match map.is_some_and(|map| at < map.raised_at) {
         true => {
             let message = format!(
                 "could not serialize access due to a concurrent change of partitioned table \"{}\"",
