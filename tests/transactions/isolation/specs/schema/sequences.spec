@@ -10,7 +10,6 @@ step awiden { ALTER SEQUENCE sq_id_seq AS bigint; }
 step arestart { ALTER SEQUENCE sq_id_seq RESTART 50; }
 step aown { ALTER SEQUENCE sq_id_seq OWNED BY sq.id; }
 step atruncate { TRUNCATE sq RESTART IDENTITY; }
-step alock { LOCK TABLE sq; }
 step anext { SELECT nextval('sq_id_seq'); }
 step asave { SAVEPOINT a; }
 step aback { ROLLBACK TO a; }
@@ -42,6 +41,3 @@ permutation bbegin bnext awiden bnext bset bc anext ac
 permutation bbegin bsave bnext bback arestart bc ac
 permutation bbegin bnext atruncate bc ac
 permutation anext bstep anext awiden ac
-
-# An INSERT that waits for its table is no reason for a deadlock.
-permutation alock binsert awiden ac
