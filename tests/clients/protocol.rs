@@ -363,6 +363,22 @@ fn conversations_are_as_with_postgresql() {
 }
 
 #[test]
+fn a_fetched_portal_does_not_write_in_a_read_only_block() {
+    let (partita, _directory) = start();
+    let mut raw = session(partita.address().port, "UTF8");
+    let insert = "WITH new AS (INSERT INTO t VALUES (1) RETURNING id) TABLE new";
+    for turn in
+        [query("CREATE TABLE t (id int)"), query("BEGIN READ ONLY"), portals::bind("p", insert)]
+    {
+        raw.write(&turn);
+        assert!(raw.until_ready().iter().all(|message| message.kind != 'E'));
+    }
+    raw.write(&query("FETCH p"));
+    let error = raw.until_ready().into_iter().find(|message| message.kind == 'E').unwrap();
+    assert_eq!(error.field(b'C'), "25006");
+}
+
+#[test]
 fn a_copy_whose_data_cannot_be_sent_changes_nothing() {
     let (partita, _directory) = start();
     let mut client = Client::connect(partita.address()).unwrap();

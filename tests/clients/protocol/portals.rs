@@ -134,7 +134,6 @@ pub(super) fn started_by_fetch() -> Vec<Turn> {
         ("BEGIN", insert, "FETCH ALL FROM p"),
         ("BEGIN; INSERT INTO parent VALUES (1)", "SELECT count(*) FROM parent", "FETCH p"),
         ("BEGIN", "SELECT id FROM parent WHERE id = 1 FOR UPDATE", "FETCH p"),
-        ("BEGIN READ ONLY", "SELECT id FROM parent FOR UPDATE", "MOVE p"),
         ("BEGIN", insert, "CLOSE p"),
         ("BEGIN", insert, "FETCH ALL FROM p"),
     ] {

@@ -169,8 +169,8 @@ pub async fn lock_table(
     lock_following(session, table, wanted, |_, _| true).await
 }
 
-/// The same at the workers that are up. That is enough to drop a table: a worker that is down learns
-/// of the drop from the catalog when it returns, and removes the rows then.
+/// The same at the workers that are up. That is enough to drop a table: a worker that is down
+/// learns of the drop from the catalog when it returns, and removes the rows then.
 pub async fn lock_where_live(
     session: &mut SessionState,
     table: Oid,
