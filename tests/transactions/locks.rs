@@ -329,7 +329,9 @@ fn a_client_that_vanishes_lets_go() {
         let took = clock.monotonic();
         assert!(took < Duration::from_secs(1), "row {id} was locked for {took:?}");
     }
-    assert_eq!(admin.value("select pg_try_advisory_lock(5)").unwrap().as_deref(), Some("t"));
+    // The session's advisory locks are released by a call of their own.
+    let takes = || (number(&mut admin, "select pg_try_advisory_lock(5)::int") == 1).then_some(());
+    assert!(wait::until(SOON, takes).is_some(), "the advisory lock stays");
     partita.stop();
 }
 
