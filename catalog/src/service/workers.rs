@@ -113,7 +113,9 @@ fn registration(
     id: WorkerId,
     request: RegisterRequest,
 ) -> Result<Vec<Change>, Mismatch> {
-    if state.is_upgraded() && request.protocol.is_none_or(|spoken| spoken < rpc::PROTOCOL) {
+    // The last release names its protocol only in its heartbeats.
+    let protocol = request.protocol.unwrap_or(rpc::PROTOCOL - 1);
+    if state.is_upgraded() && protocol < rpc::PROTOCOL {
         return Err(Mismatch::EarlierRelease);
     }
     let known = state.worker(id);
@@ -153,8 +155,7 @@ fn registration(
         sql_address: request.sql_address,
         runs_catalog: request.catalog_role != CatalogRole::None,
         is_removed: known.is_some_and(|known| known.is_removed),
-        // Its first heartbeat settles this. Until then a new worker counts as upgraded.
-        protocol: known.map_or(rpc::PROTOCOL, |known| known.protocol),
+        protocol,
         groups_created: known.map_or(0, |known| known.groups_created),
         ..Worker::new(id, request.address, request.shards)
     };
@@ -355,6 +356,21 @@ mod tests {
         };
         assert_eq!(nodes.map(|node| report(node, rpc::PROTOCOL - 1)), [false, false]);
         assert_eq!(nodes.map(|node| report(node, rpc::PROTOCOL)), [false, true]);
+    }
+
+    #[test]
+    fn an_old_node_that_joins_counts_as_old_before_its_first_heartbeat() {
+        let directory = tempfile::tempdir().unwrap();
+        let service = open(&directory);
+        let first = service.register_worker(new_worker(1)).unwrap();
+        let report = |protocol: u32| {
+            let log_end = LogPosition(10);
+            service.heard_of(Heartbeat { worker: first.id, run: first.run, log_end, protocol })
+        };
+        report(rpc::PROTOCOL - 1).unwrap();
+        service.register_worker(RegisterRequest { protocol: None, ..new_worker(2) }).unwrap();
+        report(rpc::PROTOCOL).unwrap();
+        assert!(!service.state().is_upgraded());
     }
 
     #[test]
