@@ -75,7 +75,7 @@ fn with_store(mut command: Command, port: u16, secret: &str) -> Result<String, S
         ("AWS_SECRET_ACCESS_KEY", secret),
         ("AWS_REGION", "us-east-1"),
         ("NO_PROXY", "127.0.0.1"),
-        // A store without TLS needs no system certificates. The container image has none.
+        // A store without TLS needs no system certificates.
         ("SSL_CERT_FILE", "/dev/null"),
         ("SSL_CERT_DIR", ""),
     ]))
