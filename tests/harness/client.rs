@@ -328,6 +328,9 @@ impl Client {
                     answer.columns = Some(columns.collect()?);
                 }
                 Message::DataRow(body) => answer.rows.push(row(&body)?),
+                Message::CopyData(body) => {
+                    answer.rows.push(vec![Some(String::from_utf8_lossy(body.data()).into_owned())]);
+                }
                 Message::CommandComplete(body) => {
                     body.tag()?.clone_into(&mut answer.tag);
                     answers.push(std::mem::take(&mut answer));
@@ -352,7 +355,9 @@ impl Client {
                 }
                 Message::AuthenticationOk
                 | Message::ParameterStatus(_)
-                | Message::CopyInResponse(_) => {}
+                | Message::CopyInResponse(_)
+                | Message::CopyOutResponse(_)
+                | Message::CopyDone => {}
                 _ => return Err(std::io::Error::other("a message that was not expected").into()),
             }
         }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod hot_rows;
+mod replaced_tables;
 mod reused_keys;
 mod sequences;
 mod visibility;
@@ -434,80 +435,6 @@ fn a_coordinator_that_dies_lets_go_and_one_that_pauses_does_not() {
         took < Duration::from_secs(7),
         "the locks of a dead coordinator were held for {took:?}"
     );
-}
-
-/// In PostgreSQL, removing a partition waits for the table's readers. Here the readers get an error
-/// that their snapshot is too old, so none of them misses rows.
-#[test]
-fn snapshots_miss_no_rows_of_partitions_that_go() {
-    let (_directory, partita) = start(1);
-    let (mut reader, mut other) = (connect(partita.address()), connect(partita.address()));
-    run(&mut other, "create table k (a int) partition by list (a)");
-    for part in 1..=3 {
-        run(&mut other, &format!("create table k{part} partition of k for values in ({part})"));
-    }
-    run(&mut other, "create table middle partition of k default partition by list (a)");
-    for part in 4..=5 {
-        run(
-            &mut other,
-            &format!("create table k{part} partition of middle for values in ({part})"),
-        );
-    }
-    run(&mut other, "insert into k select generate_series(1, 5)");
-    for (change, left) in [
-        ("alter table middle detach partition k5", 4),
-        ("drop table k4", 3),
-        ("alter table k detach partition k3", 2),
-        ("drop table k2", 1),
-    ] {
-        run(&mut reader, "begin isolation level repeatable read");
-        assert_eq!(number(&mut reader, "select count(*) from k"), left + 1);
-        run(&mut other, change);
-        assert_eq!(code(&reader.execute("select count(*) from k")), "40001", "{change}");
-        run(&mut reader, "rollback");
-        assert_eq!(number(&mut reader, "select count(*) from k"), left);
-    }
-}
-
-/// The same holds for other changes after which a name would lead a snapshot to fewer rows or
-/// values. Its own changes, and those of tables that it has not read, do not end it.
-#[test]
-fn snapshots_miss_no_rows_of_tables_that_are_replaced() {
-    let (_directory, partita) = start(1);
-    let (mut reader, mut other) = (connect(partita.address()), connect(partita.address()));
-    let plain = "create table t (a int); insert into t values (1)";
-    let swap = "create table n as table t; drop table t; alter table n rename to t";
-    let column = "alter table t add b int; update t set b = a; alter table t drop a; \
-                  alter table t rename b to a";
-    let inherited =
-        "create table t (a int); create table c () inherits (t); insert into c values (1)";
-    let default = "create table t (a int) partition by list (a); \
-                   create table d partition of t default; insert into t values (1)";
-    let moved = "create table c as table d; delete from d; \
-                 alter table t attach partition c for values in (1)";
-    let read = "select count(*) from t where a = 1";
-    for (tables, change) in [
-        (plain, swap),
-        (plain, column),
-        (inherited, "alter table c no inherit t"),
-        (inherited, "drop table c"),
-        (default, moved),
-    ] {
-        other.execute_all(tables).unwrap();
-        run(&mut reader, "begin isolation level repeatable read");
-        assert_eq!(number(&mut reader, read), 1);
-        other.execute_all(change).unwrap();
-        assert_eq!(code(&reader.execute(read)), "40001", "{change}");
-        run(&mut reader, "rollback");
-        run(&mut other, "drop table if exists t, c cascade");
-    }
-    other.execute_all(plain).unwrap();
-    run(&mut reader, "begin isolation level repeatable read");
-    assert_eq!(number(&mut reader, read), 1);
-    other.execute_all("create table unread (a int); alter table t add c int").unwrap();
-    assert_eq!(number(&mut reader, read), 1);
-    reader.execute_all(swap).unwrap();
-    assert_eq!(number(&mut reader, read), 1);
 }
 
 /// Sessions are seen, cancelled and ended from any coordinator, and a cancel request may come to

@@ -1,6 +1,6 @@
-//! Which tables no longer show an older snapshot the rows that it has read from them.
+//! Which relations no longer show an older snapshot the rows that it has read from them.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
 use common::ids::Oid;
 
@@ -9,31 +9,63 @@ use crate::objects::declarative_partitions::PartitionBound;
 use crate::state::CatalogState;
 
 impl CatalogState {
-    /// The relation that has the name which `table` had `before`, if a snapshot from that time
-    /// would miss rows or values in it.
-    pub fn replacement_of(&self, table: Oid, before: &Self) -> Option<Oid> {
-        let old = before.table_ref(table)?;
-        let named = self.contents.relation_named(old.schema, &old.name);
-        if let Some(other) = named.filter(|named| *named != table) {
-            return Some(other);
+    /// Whether a snapshot that has `read` some relations in the schema `before` would miss rows or
+    /// values of them in `relation`.
+    pub fn replaces(&self, relation: Oid, before: &Self, read: &BTreeSet<Oid>) -> bool {
+        let table = self.table_ref(relation);
+        let view = self.view_ref(relation).map(|view| (view.schema, &view.name));
+        let Some((schema, name)) = table.map(|table| (table.schema, &table.name)).or(view) else {
+            return false;
+        };
+        let predecessor = before.contents.relation_named(schema, name);
+        if predecessor.is_some_and(|old| {
+            before.is_covered(old, read) && !self.sources(relation).is_subset(&before.sources(old))
+        }) {
+            return true;
         }
-        let now = self.table_ref(table)?;
-        (has_replaced_column(old, now) || self.has_lost_rows(table, before)).then_some(table)
+        let (Some(old), Some(now)) = (before.table_ref(relation), table) else { return false };
+        let (had, has) = (before.members(relation), self.members(relation));
+        if had.difference(&has).any(|lost| before.is_covered(*lost, read)) {
+            return true;
+        }
+        before.is_covered(relation, read)
+            && (has_replaced_column(old, now) || self.has_new_sibling_of_default(&had, before))
     }
 
-    /// Whether a table has lost a descendant, or has a new partition whose rows a default partition
-    /// may have held.
-    fn has_lost_rows(&self, table: Oid, before: &Self) -> bool {
-        let members = |state: &Self| -> HashSet<Oid> {
-            let all = state.descendants(table).into_iter();
-            all.filter(|it| !state.is_of_other_session(it, None)).map(|it| it.oid).collect()
-        };
-        let (old, now) = (members(before), members(self));
-        let is_default = |table: &Table| table.partition_bound == Some(PartitionBound::Default);
-        let defaults =
-            old.iter().filter_map(|oid| before.table_ref(*oid)).filter(|it| is_default(it));
+    /// Whether a relation or one of its ancestors is among some relations.
+    fn is_covered(&self, relation: Oid, relations: &BTreeSet<Oid>) -> bool {
+        let (mut open, mut seen) = (vec![relation], BTreeSet::new());
+        while let Some(next) = open.pop() {
+            if relations.contains(&next) {
+                return true;
+            }
+            let parents = self.table_ref(next).into_iter().flat_map(|table| &table.parents);
+            open.extend(parents.filter(|parent| seen.insert(**parent)));
+        }
+        false
+    }
+
+    /// The relations that a view names, or else the relation itself.
+    fn sources(&self, relation: Oid) -> BTreeSet<Oid> {
+        match self.view_ref(relation) {
+            Some(view) => view.query.uses.iter().map(|used| used.relation).collect(),
+            None => BTreeSet::from([relation]),
+        }
+    }
+
+    /// The descendants of a table that every session reads with it.
+    fn members(&self, table: Oid) -> BTreeSet<Oid> {
+        let all = self.descendants(table).into_iter();
+        all.filter(|it| !self.is_of_other_session(it, None)).map(|it| it.oid).collect()
+    }
+
+    /// Whether there is a new partition whose rows a default partition among some `members` may
+    /// have held `before`.
+    fn has_new_sibling_of_default(&self, members: &BTreeSet<Oid>, before: &Self) -> bool {
+        let is_default = |table: &&Table| table.partition_bound == Some(PartitionBound::Default);
+        let defaults = members.iter().filter_map(|oid| before.table_ref(*oid)).filter(is_default);
         let mut siblings = defaults.flat_map(|it| &it.parents).flat_map(|it| self.children(*it));
-        !old.is_subset(&now) || siblings.any(|sibling| !old.contains(&sibling.oid))
+        siblings.any(|sibling| !members.contains(&sibling.oid))
     }
 }
 

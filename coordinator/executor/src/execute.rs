@@ -51,8 +51,8 @@ const ATTEMPTS_MAX: u32 = 100;
 /// So many attempts end at their first changed row. A statement that locks its rows one by one gets
 /// only one row further that way.
 const SHORT_ATTEMPTS: u32 = 3;
-/// How often a statement begins again after a wait for a table's lock. After the first it holds the
-/// tables that it names, and can only meet locks of partitions and of referenced tables.
+/// How often a statement begins again after a wait for a table's lock. It holds that lock then, but
+/// can meet another at a second worker, a partition or a referenced table.
 const RESTARTS_MAX: u8 = 3;
 
 /// Who runs a statement.
@@ -127,20 +127,25 @@ impl Running {
         Self { prepared, parameters, origin, start, owns_block, restarts_left }
     }
 
-    /// Before an attempt that follows a wait for a table's lock: takes the locks that PostgreSQL
-    /// takes before a statement, so that this one does not wait for the next holder too.
-    async fn lock_written_tables(&mut self, session: &mut SessionState) -> Result<(), Report> {
+    /// Undoes an attempt that has waited for a table's lock.
+    ///
+    /// A transaction with earlier locks keeps the lock that it has got, because the next holder
+    /// might wait for those. Any other gives it up, and locks its written tables at all their
+    /// owners in order, as the next holder does. Nobody waits for it meanwhile.
+    async fn undo_wait(&mut self, session: &mut SessionState) -> Result<(), Report> {
         txn::commit_phase::end();
         self.restarts_left = self.restarts_left.saturating_sub(1);
-        for table in self.prepared.bound.statement.written_tables().flatten().unwrap_or_default() {
-            self.owns_block |= session.open_block(true);
-            lock_table::lock_where_live(session, table, LockMode::RowExclusive).await?;
+        if self.start.follows_locks() {
+            self.start.restore(session, Locks::KeepRefused).await?;
+        } else {
+            self.start.restore(session, Locks::Release).await?;
+            let written = self.prepared.bound.statement.written_tables();
+            for table in written.flatten().unwrap_or_default() {
+                self.owns_block |= session.open_block(true);
+                lock_table::lock_where_live(session, table, LockMode::RowExclusive).await?;
+            }
         }
         session.coordinator.await_committed_changes().await
-    }
-
-    fn relations(&self) -> impl Iterator<Item = Oid> {
-        self.prepared.bound.accesses.relations.iter().map(|access| access.relation)
     }
 
     /// Undoes a void attempt and makes further ones, until one stands.
@@ -179,7 +184,8 @@ impl Routed for Running {
     }
 
     async fn attempt(&mut self, session: &mut SessionState) -> Result<StatementResult, Report> {
-        session.transaction.refuse_replaced(&session.coordinator, self.relations())?;
+        let read = self.prepared.read_relations();
+        session.transaction.refuse_replaced(&session.coordinator, read)?;
         let (owns_block, restarts) = (self.owns_block, self.restarts_left > 0);
         let first = Attempt { owns_block, restarts, ..Attempt::default() };
         let outer = std::mem::replace(&mut session.statement.attempt, first);
@@ -191,7 +197,7 @@ impl Routed for Running {
         // A statement that was cancelled has left its own attempt behind.
         session.statement.attempt.restarts &= self.origin == Origin::Nested;
         if result.is_ok() {
-            session.transaction.note_used(self.relations());
+            session.transaction.note_used(self.prepared.read_relations());
         }
         result
     }
@@ -202,10 +208,11 @@ impl Routed for Running {
         if session.transaction.is_failed() {
             return Err(if has_waited { stale_map::stale() } else { refusal });
         }
-        // One worker may have carried out its part where another refused.
-        self.start.restore(session, Locks::Release).await?;
         if has_waited {
-            self.lock_written_tables(session).await?;
+            self.undo_wait(session).await?;
+        } else {
+            // One worker may have carried out its part where another refused.
+            self.start.restore(session, Locks::Release).await?;
         }
         let again = prepare_again(session, &self.prepared)?;
         if self.origin == Origin::Client && session.is_described {

@@ -347,6 +347,12 @@ impl Prepared {
         self.copies.get().map_or(&self.binding.columns, |copies| &copies.columns)
     }
 
+    /// The tables and views whose rows it looks at.
+    pub(crate) fn read_relations(&self) -> impl Iterator<Item = Oid> {
+        let accesses = self.bound.accesses.relations.iter();
+        accesses.filter(|access| access.kind != AccessKind::Insert).map(|access| access.relation)
+    }
+
     /// Its text, to be kept.
     pub fn shared_text(&self) -> Arc<str> {
         let copy = self.copies.get().map(|copies| Arc::clone(&copies.text));

@@ -48,6 +48,8 @@ pub(crate) async fn retrying<W: Routed>(
     loop {
         let version = work.version(session);
         let refusal = match work.attempt(session).await {
+            // The work itself limits how often it asks for this refusal.
+            Err(error) if error.sqlstate == rpc::error::TABLE_WAITED => error,
             Err(error)
                 if is_stale(&error) && idle < IDLE_RETRIES_MAX && retries.next().is_some() =>
             {

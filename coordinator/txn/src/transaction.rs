@@ -103,6 +103,8 @@ pub struct Mark {
     partitions: usize,
     /// How many steps [`MovedRows`] had.
     moves: usize,
+    /// Whether the transaction had turned to a group before it, and so may hold locks from then.
+    pub follows_locks: bool,
 }
 
 /// What a serializable transaction has read, and when.
@@ -273,6 +275,7 @@ impl Transaction {
             buffer: self.buffer.clone(),
             partitions: self.partitions.len(),
             moves: self.moved.as_ref().map_or(0, |log| log.steps()),
+            follows_locks: !self.participants.is_empty(),
         }
     }
 
@@ -281,9 +284,10 @@ impl Transaction {
         self.go_back(to, to.stage).await
     }
 
-    /// The same, except that the locks stay.
-    pub async fn undo_writes(&mut self, to: &Mark) -> Result<(), Report> {
-        let is_unwritten = self.written.load(Ordering::Acquire) == to.written.0;
+    /// The same, except that the locks stay. A write that `was_refused` has no timestamp, but has
+    /// left its traces here.
+    pub async fn undo_writes(&mut self, to: &Mark, was_refused: bool) -> Result<(), Report> {
+        let is_unwritten = !was_refused && self.written.load(Ordering::Acquire) == to.written.0;
         if is_unwritten { Ok(()) } else { self.go_back(to, self.stage).await }
     }
 

@@ -471,9 +471,9 @@ impl TransactionBlock {
     }
 
     /// See [`Transaction::undo_writes`].
-    pub async fn undo_writes(&mut self, to: &Mark) -> Result<(), Report> {
+    pub async fn undo_writes(&mut self, to: &Mark, was_refused: bool) -> Result<(), Report> {
         match self.0.as_mut().and_then(|block| block.transaction.as_mut()) {
-            Some(transaction) => transaction.undo_writes(to).await,
+            Some(transaction) => transaction.undo_writes(to, was_refused).await,
             None => Ok(()),
         }
     }

@@ -46,6 +46,8 @@ struct CodeEffects {
 #[derive(Clone, Copy)]
 pub(super) enum Locks {
     Keep,
+    /// They stay, although a worker has refused the attempt.
+    KeepRefused,
     Release,
 }
 
@@ -79,6 +81,11 @@ impl StatementStart {
         }
     }
 
+    /// Whether the transaction may hold locks from before the statement.
+    pub(super) fn follows_locks(&self) -> bool {
+        self.writes.follows_locks
+    }
+
     /// Undoes what the statement has done. The rows that it has fetched from an earlier cursor
     /// cannot be given back, so it fails with 40001 then.
     pub(super) async fn restore(
@@ -91,7 +98,8 @@ impl StatementStart {
             return Err(concurrent_change(false));
         }
         match locks {
-            Locks::Keep => session.transaction.undo_writes(&self.writes).await?,
+            Locks::Keep => session.transaction.undo_writes(&self.writes, false).await?,
+            Locks::KeepRefused => session.transaction.undo_writes(&self.writes, true).await?,
             Locks::Release => session.transaction.undo(&self.writes).await?,
         }
         if let Some(changes) = &session.schema_changes {

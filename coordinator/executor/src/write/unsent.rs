@@ -57,6 +57,8 @@ struct Batch {
     /// How many calls and savepoints the session is in, outside of the statement's functions.
     depth: usize,
     savepoints: usize,
+    /// The statement's [`rpc::locks::LockWait::restarts`].
+    restarts: bool,
     /// Of the rows that a function has sent: they belong to the statement.
     events: Vec<RowEvent>,
     /// Why a function could not send them.
@@ -81,6 +83,7 @@ impl Unsent {
             watch: watch.clone(),
             depth: session.calls.depth(),
             savepoints: session.transaction.savepoints(),
+            restarts: session.statement.attempt.restarts,
             events: Vec::new(),
             failure: None,
         }));
@@ -410,12 +413,14 @@ impl SessionState {
     }
 
     async fn send_lent(&mut self, batch: &Mutex<Batch>) -> Result<(), Report> {
-        let (parts, watch, savepoints) = {
+        let (parts, watch, savepoints, restarts) = {
             let mut batch = batch.lock();
-            (batch.take(), batch.watch.clone(), batch.savepoints)
+            (batch.take(), batch.watch.clone(), batch.savepoints, batch.restarts)
         };
         let of_function = std::mem::take(&mut self.statement.row_events);
+        let restarts = std::mem::replace(&mut self.statement.attempt.restarts, restarts);
         let sent = send(self, None, parts, watch.as_deref()).await;
+        self.statement.attempt.restarts = restarts;
         let events = std::mem::replace(&mut self.statement.row_events, of_function);
         self.transaction.advance_savepoints(savepoints);
         let mut batch = batch.lock();

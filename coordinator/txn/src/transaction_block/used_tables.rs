@@ -1,52 +1,80 @@
-//! The tables that a block has used under its snapshot.
+//! The tables and views that a block has read under its snapshot.
 //!
 //! In PostgreSQL a schema change waits for a table's readers. Here readers take no lock, so another
 //! transaction can give a table's name to a copy, or take rows from it with a child. The snapshot
-//! would find less than before, so the block's next statement on that table fails instead.
+//! would find less than before, so the block's next statement that reads that name fails instead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use catalog::state::CatalogState;
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid};
+use common::ids::Oid;
 use common::sqlstate::SqlState;
 
 use super::{Block, TransactionBlock};
 use crate::coordinator::Coordinator;
 
 pub(super) struct UsedTables {
-    /// The committed schema at the last check, without the block's own changes.
-    state: Arc<CatalogState>,
-    version: CatalogVersion,
+    earlier: Vec<FirstUses>,
+    /// Its schema is that of the last check.
+    current: FirstUses,
+    /// The relations that are known to be whole in that schema.
+    checked: BTreeSet<Oid>,
     used: BTreeSet<Oid>,
-    replaced: BTreeSet<Oid>,
+}
+
+/// The relations that a block has read for the first time under one schema.
+struct FirstUses {
+    /// The committed schema, without the block's own changes.
+    state: Arc<CatalogState>,
+    relations: BTreeSet<Oid>,
+}
+
+impl UsedTables {
+    fn new(state: Arc<CatalogState>) -> Self {
+        Self {
+            earlier: Vec::new(),
+            current: FirstUses { state, relations: BTreeSet::new() },
+            checked: BTreeSet::new(),
+            used: BTreeSet::new(),
+        }
+    }
+
+    fn advance(&mut self, state: Arc<CatalogState>) {
+        let current = FirstUses { state, relations: BTreeSet::new() };
+        let ended = std::mem::replace(&mut self.current, current);
+        self.earlier.extend((!ended.relations.is_empty()).then_some(ended));
+        self.checked.clear();
+    }
+
+    fn is_replaced(&mut self, relation: Oid) -> bool {
+        if self.earlier.is_empty() || self.checked.contains(&relation) {
+            return false;
+        }
+        let now = &self.current.state;
+        if self.earlier.iter().any(|then| now.replaces(relation, &then.state, &then.relations)) {
+            return true;
+        }
+        self.checked.insert(relation);
+        false
+    }
 }
 
 impl TransactionBlock {
-    /// 40001 if one of a statement's relations stands for a table that the block has used, and has
-    /// lost rows or values of the snapshot.
+    /// 40001 if one of the relations that a statement reads has lost rows or values which the block
+    /// has read.
     pub fn refuse_replaced(
         &mut self,
         coordinator: &Coordinator,
         mut relations: impl Iterator<Item = Oid>,
     ) -> Result<(), Report> {
         let Some(block) = self.keeping_snapshot() else { return Ok(()) };
-        let version = coordinator.cache.peek().schema_version();
-        let tables = block.used_tables.get_or_insert_with(|| UsedTables {
-            state: coordinator.state(),
-            version,
-            used: BTreeSet::new(),
-            replaced: BTreeSet::new(),
-        });
-        if tables.version != version {
-            let now = coordinator.state();
-            let replaced =
-                tables.used.iter().filter_map(|it| now.replacement_of(*it, &tables.state));
-            tables.replaced.extend(replaced);
-            (tables.state, tables.version) = (now, version);
+        let tables = block.used_tables.get_or_insert_with(|| UsedTables::new(coordinator.state()));
+        if tables.current.state.schema_version() != coordinator.cache.peek().schema_version() {
+            tables.advance(coordinator.state());
         }
-        if relations.any(|relation| tables.replaced.contains(&relation)) {
+        if relations.any(|relation| tables.is_replaced(relation)) {
             let message = "could not serialize access due to concurrent schema change";
             return Err(Report::new(SqlState::SERIALIZATION_FAILURE, message)
                 .with_hint("The transaction might succeed if retried."));
@@ -54,10 +82,10 @@ impl TransactionBlock {
         Ok(())
     }
 
-    /// Notes the relations of a statement that has run.
+    /// Notes the relations that a statement has read.
     pub fn note_used(&mut self, relations: impl Iterator<Item = Oid>) {
         if let Some(tables) = self.0.as_mut().and_then(|block| block.used_tables.as_mut()) {
-            tables.used.extend(relations);
+            tables.current.relations.extend(relations.filter(|it| tables.used.insert(*it)));
         }
     }
 
