@@ -138,9 +138,10 @@ fn hash_busy_table(key: &str) {
     let directory = directory();
     let mut nodes = cluster(&directory, 3);
     define(&nodes, &format!("CREATE TABLE events (id {key} PRIMARY KEY, n bigint)"));
-    // Most of its time goes into the value, so that the table stays small.
+    // Most of its time goes into the value, so that the table stays small, and the node stays busy
+    // however long a commit waits for the disks.
     let insert = "INSERT INTO events (n) SELECT sum(length(md5(g::text))) FROM \
-                  generate_series(1, 200) g";
+                  generate_series(1, 4000) g";
     let inserted = AtomicU64::new(0);
     let plan = run_plan_under(&mut nodes, |client| {
         run(client, insert);
