@@ -7,7 +7,7 @@ use tests::process::Signal;
 use super::load::under_load;
 use super::transfers::Transfers;
 use super::{
-    ATTEMPTS, SERIALIZATION_FAILURE, await_rows, cluster, define, directory,
+    ATTEMPTS, SERIALIZATION_FAILURE, await_rows, cluster, define, directory, extend_items,
     is_serialization_failure, others, refusal, run,
 };
 
@@ -280,6 +280,25 @@ fn a_rolling_restart_gives_no_error_to_the_clients_of_other_nodes() {
     let transfers = Transfers::create(&nodes);
     for_each_node(&mut nodes, |nodes, node| transfers.during_restart(nodes, node));
     transfers.assert_sums(&mut nodes.client(0));
+}
+
+/// An idle group sends its restarted followers no entries. If the successor waits for one, only
+/// the third node can begin an election.
+#[test]
+fn a_node_hands_idle_groups_over_to_nodes_that_have_just_restarted() {
+    let directory = directory();
+    let mut nodes = cluster(&directory, 3);
+    for (leader, count) in (0..3).zip(101..) {
+        for follower in others(leader) {
+            nodes.stop(follower);
+            nodes.start(follower);
+        }
+        nodes.stop(leader);
+        assert!(!nodes.log(leader).contains("was not taken over"), "{}", nodes.log_end());
+        extend_items(&mut nodes.client(others(leader)[0]), count);
+        nodes.start(leader);
+        nodes.await_health();
+    }
 }
 
 #[test]

@@ -15,7 +15,9 @@ use common::error::Report;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse};
+use openraft::raft::{
+    FlushPoint, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
 use openraft::{Instant as _, ServerState};
 use rpc::error::RpcError;
 
@@ -33,8 +35,6 @@ const DAMAGED_DELAY: Duration = Duration::from_secs(1);
 /// The same for one that may not be able to commit. All may be, so this is only a little more than
 /// the random delay.
 const UNFIT_DELAY: Duration = Duration::from_millis(300);
-/// Between looks of a successor for the last entries of its leader.
-const CATCH_UP_POLL: Duration = Duration::from_millis(5);
 
 impl Replica {
     /// Sends heartbeats while it leads, and otherwise campaigns whenever nobody does. Returns when
@@ -180,13 +180,12 @@ impl Replica {
         if *request.to_node_id() != self.key.id.0 {
             return Ok(Ok(()));
         }
-        // Before the ballot, during which no entries are taken.
-        let caught_up = async {
-            while self.log.last_id() < request.last_log_id().copied() {
-                tokio::time::sleep(CATCH_UP_POLL).await;
-            }
-        };
-        tokio::time::timeout(STALL, caught_up).await.map_err(|_| self.refusal())?;
+        // Raft waits until it has flushed the leader's last entry, which after a restart it knows
+        // only from a message of that leader. No such message is admitted during a ballot.
+        let needed = Some(FlushPoint::new(*request.from_leader(), request.last_log_id().copied()));
+        let mut flushed = self.raft.watch_log_progress();
+        let caught_up = tokio::time::timeout(STALL, flushed.wait_until_ge(&needed)).await;
+        caught_up.map_err(|_| self.refusal())?.map_err(stopped)?;
         let term = request.from_leader().leader_id.term.saturating_add(1);
         self.ballot(Some(term), |raft| async move { raft.handle_transfer_leader(request).await })
             .await?

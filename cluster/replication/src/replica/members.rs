@@ -260,6 +260,8 @@ impl Replica {
     pub async fn hand_over(&self, to: ReplicaId) {
         let (mut changes, term) = (self.raft.server_metrics(), self.own_term());
         let wait = HANDOVER_WAIT + self.links.contacts.borrow().worst_latency().allowing(2, 3);
+        // A successor that has restarted must hear that its log is complete.
+        _ = self.raft.trigger().heartbeat().await;
         if self.raft.trigger().transfer_leader(to.0).await.is_err() {
             return;
         }
