@@ -32,6 +32,13 @@ impl CatalogState {
             && (has_replaced_column(old, now) || self.has_new_sibling_of_default(&had, before))
     }
 
+    /// Whether a relation and its descendants have the definitions that they had `before`.
+    pub fn defines_alike(&self, relation: Oid, before: &Self) -> bool {
+        self.table_ref(relation) == before.table_ref(relation)
+            && self.view_ref(relation) == before.view_ref(relation)
+            && self.descendants(relation) == before.descendants(relation)
+    }
+
     /// Whether a relation or one of its ancestors is among some relations.
     fn is_covered(&self, relation: Oid, relations: &BTreeSet<Oid>) -> bool {
         let (mut open, mut seen) = (vec![relation], BTreeSet::new());

@@ -118,3 +118,27 @@ fn a_replacement_is_noticed_by_every_way_to_its_rows() {
         run(&mut other, "drop schema s cascade");
     }
 }
+
+/// A name that appears after the first read is guarded from the read that uses it.
+#[test]
+fn a_replacement_is_noticed_under_a_later_name() {
+    let (_directory, partita) = start(1);
+    let (mut reader, mut other) = (connect(partita.address()), connect(partita.address()));
+    let swap = "create table n as table u; drop table u; alter table n rename to u";
+    let column = "alter table t add c int; update t set c = b; alter table t drop b; \
+                  alter table t rename c to b";
+    for (renaming, read, change) in [
+        ("alter table t rename to u", "select count(a) from u", swap),
+        ("alter table t rename a to b", "select count(b) from t", column),
+    ] {
+        other.execute_all("create table t (a int); insert into t values (1)").unwrap();
+        run(&mut reader, "begin isolation level repeatable read");
+        assert_eq!(number(&mut reader, "select count(*) from t"), 1);
+        run(&mut other, renaming);
+        assert_eq!(number(&mut reader, read), 1);
+        other.execute_all(change).unwrap();
+        assert_eq!(code(&reader.execute(read)), "40001", "{change}");
+        run(&mut reader, "rollback");
+        run(&mut other, "drop table if exists t, u");
+    }
+}

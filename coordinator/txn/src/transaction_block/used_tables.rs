@@ -4,7 +4,7 @@
 //! transaction can give a table's name to a copy, or take rows from it with a child. The snapshot
 //! would find less than before, so the block's next statement that reads that name fails instead.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use catalog::state::CatalogState;
@@ -21,10 +21,11 @@ pub(super) struct UsedTables {
     current: FirstUses,
     /// The relations that are known to be whole in that schema.
     checked: BTreeSet<Oid>,
-    used: BTreeSet<Oid>,
+    /// The schema in which each relation was last read.
+    used: BTreeMap<Oid, Arc<CatalogState>>,
 }
 
-/// The relations that a block has read for the first time under one schema.
+/// The relations whose definitions a block has read for the first time under one schema.
 struct FirstUses {
     /// The committed schema, without the block's own changes.
     state: Arc<CatalogState>,
@@ -37,7 +38,7 @@ impl UsedTables {
             earlier: Vec::new(),
             current: FirstUses { state, relations: BTreeSet::new() },
             checked: BTreeSet::new(),
-            used: BTreeSet::new(),
+            used: BTreeMap::new(),
         }
     }
 
@@ -46,6 +47,18 @@ impl UsedTables {
         let ended = std::mem::replace(&mut self.current, current);
         self.earlier.extend((!ended.relations.is_empty()).then_some(ended));
         self.checked.clear();
+    }
+
+    fn note(&mut self, relation: Oid) {
+        let now = &self.current.state;
+        let last = self.used.get(&relation);
+        if last.is_some_and(|last| Arc::ptr_eq(last, now)) {
+            return;
+        }
+        if last.is_none_or(|last| !now.defines_alike(relation, last)) {
+            self.current.relations.insert(relation);
+        }
+        self.used.insert(relation, Arc::clone(now));
     }
 
     fn is_replaced(&mut self, relation: Oid) -> bool {
@@ -85,7 +98,7 @@ impl TransactionBlock {
     /// Notes the relations that a statement has read.
     pub fn note_used(&mut self, relations: impl Iterator<Item = Oid>) {
         if let Some(tables) = self.0.as_mut().and_then(|block| block.used_tables.as_mut()) {
-            tables.current.relations.extend(relations.filter(|it| tables.used.insert(*it)));
+            relations.for_each(|relation| tables.note(relation));
         }
     }
 
