@@ -129,6 +129,7 @@ impl Table {
             updatable: Vec::new(),
             triggers: Vec::new(),
             defaults: Vec::new(),
+            collations: Vec::new(),
         })
     }
 

@@ -2,6 +2,7 @@
 
 pub mod rules;
 
+use common::collations::Collation;
 use common::definitions::Stored;
 use common::ids::Oid;
 use common::types::SqlType;
@@ -50,9 +51,18 @@ pub struct View {
     /// there is none.
     #[serde(default)]
     pub defaults: Vec<Option<Stored>>,
+    /// The collation of each column. It is empty if all have the database's, and for a view that
+    /// was defined before format 15.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub collations: Vec<Option<Collation>>,
 }
 
 impl View {
+    /// The collation of a column by its position, if it is another than the database's.
+    pub fn collation_of(&self, at: usize) -> Option<Collation> {
+        self.collations.get(at).copied().flatten()
+    }
+
     /// The default of a column, by its position.
     pub fn default_of(&self, at: usize) -> Option<&Stored> {
         self.defaults.get(at).and_then(Option::as_ref)

@@ -74,18 +74,18 @@ fn table_type(table: &Table, schema: &str) -> UserType {
 }
 
 fn view_type(view: &View, schema: &str) -> UserType {
-    let attribute = |(name, ty): &(String, SqlType)| Attribute {
+    let attribute = |(at, (name, ty)): (usize, &(String, SqlType))| Attribute {
         name: name.clone(),
         ty: *ty,
         domain: None,
         dropped: false,
-        collation: None,
+        collation: view.collation_of(at),
     };
     row_type(
         view.oid,
         (view.schema, schema),
         &view.name,
-        view.columns.iter().map(attribute).collect(),
+        view.columns.iter().enumerate().map(attribute).collect(),
     )
 }
 

@@ -337,7 +337,8 @@ impl Interpreter<'_> {
     ) -> Result<Datum, Report> {
         let definition = of.row_definition();
         let found = definition.and_then(|d| {
-            Some((d, d.visible().position(|(_, attribute)| attribute.name == field)?))
+            let (at, (_, it)) = d.visible().enumerate().find(|(_, (_, it))| it.name == field)?;
+            Some((d, at, it.ty))
         });
         let missing = || {
             Report::new(
@@ -345,14 +346,15 @@ impl Interpreter<'_> {
                 format!("cannot assign to field \"{field}\" of a value of type {of}"),
             )
         };
-        let (definition, at) = found.ok_or_else(missing)?;
+        let (definition, at, declared) = found.ok_or_else(missing)?;
         let mut values: Vec<(SqlType, Datum)> = match &old {
             Datum::Bytea(bytes) => {
                 record_text::visible_columns(bytes, of).map_err(|e| e.report())?
             }
             _ => definition.visible().map(|(_, attribute)| (attribute.ty, Datum::Null)).collect(),
         };
-        let (ty, value) = values[at].clone();
+        // The bytes of a row have no type modifiers.
+        let (ty, value) = (declared, values[at].1.clone());
         values[at].1 = self.with_part((value, ty), rest, new).await?;
         record_text::of_values(definition, values.into_iter().map(|(_, value)| value))
             .map_err(|e| e.report())

@@ -13,7 +13,7 @@ use binder::schema::{
 };
 use catalog::dependencies::Dependencies;
 use catalog::objects::roles::BOOTSTRAP;
-use catalog::objects::{Enforcement, Generated, Sequence, Table, View, ViewQuery};
+use catalog::objects::{Enforcement, Generated, IndexState, Sequence, Table, View, ViewQuery};
 use catalog::state::CatalogState;
 use common::definitions::Stored;
 use common::error::Report;
@@ -243,8 +243,8 @@ impl SchemaView {
         types.domain_chain(domain).into_iter().find_map(|ty| ty.domain()?.default.clone())
     }
 
-    /// A table's unique constraints, followed by its other unique indexes. The deferrable ones come
-    /// first: ON CONFLICT takes the first key that fits, and must fail if one of those does.
+    /// A table's unique constraints, followed by its other valid unique indexes. Deferrable ones
+    /// come first: ON CONFLICT takes the first key that fits, and must fail if one of those does.
     fn unique_keys(&self, table: &Table) -> Vec<UniqueKey> {
         let mut uniques: Vec<_> = table.uniques.iter().collect();
         uniques.sort_by_key(|unique| table.timing_of(unique).is_none());
@@ -274,7 +274,8 @@ impl SchemaView {
             .indexes
             .iter()
             .filter_map(|oid| self.state.index(*oid))
-            .filter(|i| i.unique && !by_constraint.contains(&i.oid))
+            .filter(|i| i.unique && i.state == IndexState::Ready)
+            .filter(|i| !by_constraint.contains(&i.oid))
             .map(|i| UniqueKey {
                 oid: i.oid,
                 name: i.name.clone(),
@@ -397,7 +398,7 @@ pub fn view_info(view: &View, schema: &str) -> RelationInfo {
             default: view.default_of(usize::from(attnum.unsigned_abs()) - 1).cloned(),
             generated: None,
             generation: None,
-            collation: None,
+            collation: view.collation_of(usize::from(attnum.unsigned_abs()) - 1),
         })
         .collect();
 

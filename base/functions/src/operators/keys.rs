@@ -190,7 +190,7 @@ pub(crate) fn without_key(key: TypedExpr) -> TypedExpr {
             call.args.as_slice(),
         )
     {
-        return without_key(TypedExpr::new(arg.clone(), *ty));
+        return without_key(TypedExpr::new(arg.clone(), *ty).collated(key.collation));
     }
     key
 }

@@ -18,7 +18,7 @@ use functions::context::SessionSettings;
 use rpc::worker_api::LockMode;
 use schema::names::collation_name;
 use schema::privileges::check_expression;
-use syntax::ast::{Expr, Literal, ObjectName, Select, Source, Test, TypeName};
+use syntax::ast::{Expr, Literal, ObjectName, Select, Source, TypeName};
 use syntax::statement::user_type::{DomainChange, VALUE};
 use syntax::table::constraint::{Constraint, ConstraintKind, Key};
 use syntax::table::create::ColumnDefinition;
@@ -262,7 +262,9 @@ async fn change(
         DomainChange::Rename(_) => {}
         DomainChange::SetNotNull(is_not_null) => {
             if *is_not_null {
-                check_rows(session, context, ty, Expr::column([VALUE]).is_not(Test::Null), None)
+                // IS NOT NULL would look at the fields of a composite value.
+                let nulls = Expr::call("num_nulls", [Expr::column([VALUE])]);
+                check_rows(session, context, ty, nulls.by_built_in("=", Expr::number(0)), None)
                     .await?;
             }
             domain.not_null = *is_not_null;

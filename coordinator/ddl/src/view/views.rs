@@ -7,7 +7,7 @@ use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
-use compiler::bound::BoundStatement;
+use compiler::bound::{BoundStatement, OutputColumn};
 use executor::prepared::Prepared;
 use executor::result::StatementResult;
 use executor::session::{SessionState, temporary_tables};
@@ -38,7 +38,12 @@ pub(crate) async fn create(
     let temporary = prepare_temporary_schema(session, &create.name, create.is_temporary).await?;
     for _ in 0..ATTEMPTS_MAX {
         let context = DdlContext::of(session);
-        let columns = columns(session, prepared, create)?;
+        let outputs = columns(session, prepared, create)?;
+        let columns: Vec<_> = outputs.iter().map(|it| (it.name.clone(), it.ty)).collect();
+        let mut collations: Vec<_> = outputs.iter().map(|it| it.collation).collect();
+        if collations.iter().all(Option::is_none) || !context.state.is_upgraded() {
+            collations.clear();
+        }
         let query = stored_query(session, &context, &create.query)?;
         // A view of something temporary is temporary too.
         let reads_temporary =
@@ -87,6 +92,7 @@ pub(crate) async fn create(
             updatable: Vec::new(),
             triggers,
             defaults,
+            collations,
         };
         let info = schema::schema_view::view_info(&view, &schema.name);
         compiler::check_view_limits(
@@ -200,12 +206,12 @@ fn updatable_columns(
     }
 }
 
-/// Names and types of the view's columns.
+/// The columns of the query, under the names that the view gives them.
 fn columns(
     session: &SessionState,
     prepared: &Prepared,
     create: &CreateView,
-) -> Result<Vec<(String, SqlType)>, Report> {
+) -> Result<Vec<OutputColumn>, Report> {
     let parsed = prepared.statement.with_statement(Statement::Query(create.query.clone()));
     let bound = compiled(session, &parsed)?;
     let BoundStatement::Query { query, .. } = &bound.statement else {
@@ -221,17 +227,17 @@ fn columns(
         ));
     }
     check_column_count(query.columns.len())?;
-    let mut columns: Vec<(String, SqlType)> = Vec::with_capacity(query.columns.len());
+    let mut columns: Vec<OutputColumn> = Vec::with_capacity(query.columns.len());
     for (at, column) in query.columns.iter().enumerate() {
         let name = create.columns.get(at).map_or_else(|| column.name.clone(), |c| c.name.clone());
-        if columns.iter().any(|(other, _)| *other == name) {
+        if columns.iter().any(|other| other.name == name) {
             return Err(Report::new(
                 SqlState::DUPLICATE_COLUMN,
                 format!("column \"{name}\" specified more than once"),
             ));
         }
         refuse_pseudo_type(&name, column.ty)?;
-        columns.push((name, column.ty));
+        columns.push(OutputColumn { name, ..column.clone() });
     }
     Ok(columns)
 }

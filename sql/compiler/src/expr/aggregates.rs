@@ -9,6 +9,7 @@ use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::functions_aggregate::grouping::grouping_udaf;
 use datafusion::logical_expr::{Expr, when};
+use functions::collation::Derivation;
 use functions::effects::{has_subquery, needs_guard};
 use functions::resolve::{self, AggregateCall, SortKey};
 use functions::rewrite::Rewrite;
@@ -181,8 +182,15 @@ impl Compiler<'_> {
         let key = |item: &SortItem| {
             let (descending, nulls_first) = (item.descending, item.nulls_first);
             let value = self.expression(&item.value, env)?;
+            // An ordered-set aggregate returns values with this collation.
+            let collation = value.collation.of_column();
+            let key = resolve::sort_key_expr(&self.cx(), sorted_by(value, item))?;
             Ok(SortKey {
-                expr: resolve::sort_key_expr(&self.cx(), sorted_by(value, item))?,
+                expr: if key.collation == Derivation::Default {
+                    TypedExpr { collation, ..key }
+                } else {
+                    key
+                },
                 descending,
                 nulls_first,
             })

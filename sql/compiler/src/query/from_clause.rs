@@ -115,10 +115,13 @@ impl Compiler<'_> {
     fn program_rows(&self, name: &str, item: &Item) -> Relation {
         let types: Vec<SqlType> = item.columns.iter().map(|column| column.ty).collect();
         let plan = self.given_rows(&syntax::variables::rows_of(name), &types);
-        let output = |(column, ty)| Output {
-            name: String::new(),
-            value: TypedExpr::new(Expr::Column(column), ty),
-            origin: None,
+        let row = self.names.and_then(|names| names.rows(name));
+        let mut fields = row.into_iter().flat_map(|row| row.definition().visible());
+        let output = |(column, ty)| {
+            let collation = fields.next().and_then(|(_, field)| field.collation);
+            let collation = collation.map_or(Derivation::Default, Derivation::Implicit);
+            let value = TypedExpr::new(Expr::Column(column), ty).collated(collation);
+            Output { name: String::new(), value, origin: None }
         };
         Relation { columns: plan.names().into_iter().zip(types).map(output).collect(), plan }
     }

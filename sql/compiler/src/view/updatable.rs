@@ -468,6 +468,8 @@ fn shape(info: &RelationInfo, base: &RelationInfo, columns: &[ViewColumn]) -> Re
     for (shown, column) in shape.columns.iter_mut().zip(columns) {
         // Keys name columns by their numbers; what is computed is in no key.
         shown.attnum = column.position.map_or(0, |at| base.columns[at].attnum);
+        shown.generated = column.position.and_then(|at| base.columns[at].generated);
+        shown.collation = column.value.collation.collation();
     }
     shape
 }

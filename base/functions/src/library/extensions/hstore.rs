@@ -220,8 +220,10 @@ fn populated(args: &Args<'_>) -> Value {
         return Ok(args.value(0).clone());
     };
     let pairs = hstore(args, 1)?;
-    let values = columns.into_iter().map(|(name, ty, old)| match pairs.pair(&name) {
-        Some((_, Some(new))) => text_input::parse(new, ty, &args.settings().format),
+    // The bytes of a row have no type modifiers.
+    let fields = columns.into_iter().zip(definition.visible());
+    let values = fields.map(|((name, _, old), (_, field))| match pairs.pair(&name) {
+        Some((_, Some(new))) => text_input::parse(new, field.ty, &args.settings().format),
         Some((_, None)) => Ok(Datum::Null),
         None => Ok(old),
     });
