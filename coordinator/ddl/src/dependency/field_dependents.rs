@@ -1,19 +1,21 @@
-//! The stored constants that depend on the type of a field of a composite type or of a table's row.
+//! The definitions that depend on the type of a field of a composite type or of a table's row.
 //!
 //! A definition keeps the values of a row constant without their types. After a change of the type
 //! it would read the old bytes as the new type, as PostgreSQL does, so the change is refused.
+//! So it is where a definition selects the field: stored rows and entries would not follow.
 
 use catalog::definitions::Defined;
-use common::composites::decode_record;
+use common::composites::{RowDefinition, decode_record};
 use common::datum::Datum;
 use common::definitions::Stored;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use tree::Node;
 use tree::stored::decode;
+use tree::{Expr, Kind, Node, SourceKind};
 
+use crate::dependency::remaining_callers::tree_of;
 use crate::lookup::context::DdlContext;
 use crate::lookup::descriptions::{
     describe_policy, describe_relation, describe_rule, routine_signature,
@@ -28,9 +30,16 @@ pub(crate) struct Retyped<'a> {
 }
 
 impl Retyped<'_> {
-    /// 0A000 if a definition has a constant that would be misread afterwards.
-    pub(crate) fn refuse_constants(&self, context: &DdlContext) -> Result<(), Report> {
-        let Some(user) = self.first_user(context) else { return Ok(()) };
+    /// 0A000 if a definition selects the field, or has a constant that would be misread afterwards.
+    pub(crate) fn refuse_users(&self, context: &DdlContext) -> Result<(), Report> {
+        if let Some(user) = first_user(context, &|stored| self.is_selected_by(stored, context)) {
+            let message =
+                format!("cannot alter type of column \"{}\" because {user} uses it", self.field);
+            return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("Drop the definition, and create it again afterwards."));
+        }
+        let spoils = &|stored: &Stored| self.spoils_definition(stored, context);
+        let Some(user) = first_user(context, spoils) else { return Ok(()) };
         let message = format!(
             "cannot alter type of column \"{}\" because {user} has a row constant with a value \
              for it",
@@ -40,30 +49,12 @@ impl Retyped<'_> {
             .with_hint("Drop the definition with the constant, and create it again afterwards."))
     }
 
-    /// An object with such a constant, as messages name it.
-    fn first_user(&self, context: &DdlContext) -> Option<String> {
-        let state = &context.state;
-        let uses = |stored: &Stored| self.spoils_definition(stored, context);
-        if let Some(table) = state.tables().find(|it| it.definitions().any(uses)) {
-            return Some(describe_relation(context, table.oid));
-        }
-        if let Some(view) = state.views().find(|it| it.definitions().any(uses)) {
-            return Some(describe_relation(context, view.oid));
-        }
-        if let Some(index) = state.indexes().find(|it| it.definitions().any(uses)) {
-            return Some(format!("index {}", index.name));
-        }
-        if let Some(ty) = state.all_user_types().find(|it| it.definitions().any(uses)) {
-            return Some(format!("type {}", ty.value_type().plain_name()));
-        }
-        if let Some(policy) = state.policies().find(|it| it.definitions().any(uses)) {
-            return Some(describe_policy(context, policy));
-        }
-        if let Some(rule) = state.rules().find(|it| it.definitions().any(uses)) {
-            return Some(describe_rule(context, rule));
-        }
-        let routine = state.routines().find(|it| it.definitions().chain(&it.resolved).any(uses));
-        routine.map(|it| format!("function {}", routine_signature(it)))
+    fn is_selected_by(&self, stored: &Stored, context: &DdlContext) -> bool {
+        let is_it = |row: &RowDefinition, at: usize| {
+            let field = row.attributes.get(at).filter(|_| self.rows.contains(&row.oid));
+            field.is_some_and(|it| it.name == self.field && it.ty != self.to)
+        };
+        tree_of(stored, context).is_some_and(|tree| selects_field(&tree, is_it))
     }
 
     fn spoils_definition(&self, stored: &Stored, context: &DdlContext) -> bool {
@@ -113,6 +104,50 @@ impl Retyped<'_> {
     fn changes(&self, row: Oid, field: &str, from: SqlType) -> bool {
         field == self.field && self.rows.contains(&row) && !has_same_form(from, self.to)
     }
+}
+
+/// An object with a definition that `uses` accepts, as messages name it.
+fn first_user(context: &DdlContext, uses: &dyn Fn(&Stored) -> bool) -> Option<String> {
+    let state = &context.state;
+    if let Some(table) = state.tables().find(|it| it.definitions().any(uses)) {
+        return Some(describe_relation(context, table.oid));
+    }
+    if let Some(view) = state.views().find(|it| it.definitions().any(uses)) {
+        return Some(describe_relation(context, view.oid));
+    }
+    if let Some(index) = state.indexes().find(|it| it.definitions().any(uses)) {
+        return Some(format!("index {}", index.name));
+    }
+    if let Some(ty) = state.all_user_types().find(|it| it.definitions().any(uses)) {
+        return Some(format!("type {}", ty.value_type().plain_name()));
+    }
+    if let Some(policy) = state.policies().find(|it| it.definitions().any(uses)) {
+        return Some(describe_policy(context, policy));
+    }
+    if let Some(rule) = state.rules().find(|it| it.definitions().any(uses)) {
+        return Some(describe_rule(context, rule));
+    }
+    let routine = state.routines().find(|it| it.definitions().chain(&it.resolved).any(uses));
+    routine.map(|it| format!("function {}", routine_signature(it)))
+}
+
+/// Whether a tree selects a field that `is_it` accepts, by its row type and position: from a value,
+/// or as a column of a function in FROM.
+pub(super) fn selects_field(tree: &Expr, is_it: impl Fn(&RowDefinition, usize) -> bool) -> bool {
+    let is_field = |row: SqlType, at| row.row_definition().is_some_and(|row| is_it(row, at));
+    let mut columns = Vec::new();
+    for source in Node::Expr(tree).sources() {
+        let SourceKind::Functions { calls, .. } = &source.kind else { continue };
+        for row in calls.iter().flat_map(|call| &call.rows) {
+            let fields = (row.first..).zip(&row.fields).filter(|(_, at)| is_field(row.ty, **at));
+            columns.extend(fields.map(|(column, _)| source.item.reference(column)));
+        }
+    }
+    Node::Expr(tree).expressions().any(|part| match &part.kind {
+        Kind::Field(row, at) => is_field(row.ty, *at),
+        Kind::Column(column) => columns.contains(column),
+        _ => false,
+    })
 }
 
 /// Whether the stored values of one type mean the same as values of another.

@@ -11,10 +11,10 @@ use common::error::Report;
 use common::ids::Oid;
 use common::user_types::UserType;
 use executor::session::SessionState;
-use tree::{Kind, Node};
 
 use crate::change::proposal::propose_now;
 use crate::dependency::constant_dependents::described;
+use crate::dependency::field_dependents::selects_field;
 use crate::dependency::key_dependents::{drop_foreign_keys, referencing_keys};
 use crate::dependency::remaining_callers::{LostObject, tree_of};
 use crate::dependency::routine_dependents::{Caller, Removals, readers};
@@ -155,13 +155,11 @@ async fn of_fields(
             continue;
         }
         let context = DdlContext::of(session);
-        let selects_it = |kind: &Kind| {
-            let Kind::Field(row, at) = kind else { return false };
-            *at == position && row.ty.row_definition().is_some_and(|it| it.oid == old.oid)
-        };
         let is_used_by = &|stored: &Stored| {
             let tree = tree_of(stored, &context);
-            tree.is_some_and(|it| Node::Expr(&it).expressions().any(|it| selects_it(&it.kind)))
+            tree.is_some_and(|it| {
+                selects_field(&it, |row, at| row.oid == old.oid && at == position)
+            })
         };
         let kind = if before.state.user_type(oid).is_some() { "composite " } else { "" };
         let name = format!("column {} of {kind}{}", field.name, described(before, oid));

@@ -178,7 +178,7 @@ fn apply(
             }
             let changed = attribute(context, new)?;
             Retyped { rows: &[ty.oid], field: &changed.name, to: changed.ty }
-                .refuse_constants(context)?;
+                .refuse_users(context)?;
             definition.attributes[at] = changed;
         }
         AttributeChange::Rename { name, to } => {

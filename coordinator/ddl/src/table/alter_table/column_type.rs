@@ -92,7 +92,7 @@ pub(in crate::table) async fn bind(
             context.refuse_used_rows(member)?;
         }
         let rows: Vec<Oid> = tables.iter().map(|table| row_type_oids(table.oid).0).collect();
-        Retyped { rows: &rows, field: name, to: ty }.refuse_constants(&context)?;
+        Retyped { rows: &rows, field: name, to: ty }.refuse_users(&context)?;
         let tables = tables.iter().map(|table| table.oid).collect();
         conversions.push(Conversion { tables, column: name.clone(), ty, domain, collation, value });
     }
