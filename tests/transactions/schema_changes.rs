@@ -8,6 +8,7 @@ mod leases;
 mod serial_order;
 mod size;
 mod storage;
+mod unique_builds;
 
 use std::sync::Barrier;
 use std::time::Duration;

@@ -206,6 +206,17 @@ pub enum Precondition {
     Version(Timestamp),
     /// Anything (the sender has made sure already, or does not care).
     None,
+    /// The key is that of an entry in a unique index that is being built, where it may still be
+    /// another row's. Such an entry is not removed, and replacing it is a duplicate. The number is
+    /// a hash of the own row's key. An older worker does not know this.
+    EntryOf(u64),
+}
+
+impl Precondition {
+    /// [`Self::EntryOf`] the row with this key.
+    pub fn entry_of(row_key: &[u8]) -> Self {
+        Self::EntryOf(xxhash_rust::xxh3::xxh3_64(row_key))
+    }
 }
 
 /// One row to write. The group maintains the relation's local indexes itself, and checks unique

@@ -8,7 +8,9 @@
 
 use std::sync::Arc;
 
-use catalog::objects::{Enforcement, ForeignKey, Index, IndexColumn, Table, UniqueConstraint};
+use catalog::objects::{
+    Enforcement, ForeignKey, Index, IndexColumn, IndexState, Table, UniqueConstraint,
+};
 use catalog::state::CatalogState;
 use common::ids::Oid;
 
@@ -75,7 +77,10 @@ impl<'a> Counterparts<'a> {
         let inherited: Vec<Oid> = self.keys().iter().filter_map(|it| Some(it.1?.oid)).collect();
         let own_keys = self.partition.table.keys().filter(|key| !inherited.contains(&key.oid));
         let of_keys = own_keys.filter_map(|key| self.partition.index_of(key));
-        let own = self.partition.plain_indexes().chain(of_keys.filter(|it| it.unique)).collect();
+        let mut own: Vec<_> =
+            self.partition.plain_indexes().chain(of_keys.filter(|it| it.unique)).collect();
+        // What an interrupted build has left stands back.
+        own.sort_by_key(|index| index.state != IndexState::Ready);
         paired(self.whole.plain_indexes(), own, |model, own| self.is_same_index(model, own))
     }
 

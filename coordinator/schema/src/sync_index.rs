@@ -7,7 +7,7 @@ use batch::stored_expression::IndexedValues;
 use binder::schema::NoCatalog;
 use bytes::Bytes;
 use catalog::objects::{
-    Column, Index, IndexScope, Maintenance, PartitionMap, RowComputation, Table,
+    Column, Index, IndexScope, IndexState, Maintenance, PartitionMap, RowComputation, Table,
 };
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -35,6 +35,8 @@ pub struct SyncIndex {
     include: Vec<usize>,
     /// Types of the entry's value: the table key, then the included columns.
     value_types: Vec<SqlType>,
+    /// Whether rows that the build has not compared yet may have the same unique value.
+    may_have_duplicates: bool,
 }
 
 /// An entry of a synchronous global index.
@@ -90,6 +92,7 @@ impl SyncIndex {
             indexed,
             include,
             value_types,
+            may_have_duplicates: index.state == IndexState::Building && state.is_upgraded(),
             index: Arc::clone(index),
         })
     }
@@ -101,6 +104,15 @@ impl SyncIndex {
             map: &self.map,
             bounds: &self.bounds,
             constraint: Some(self.index.oid),
+        }
+    }
+
+    /// What must hold of a row's `entry` when it is removed or replaced.
+    pub(crate) fn ownership(&self, entry: &IndexEntry, row_key: &[u8]) -> Precondition {
+        if entry.is_unique && self.may_have_duplicates {
+            Precondition::entry_of(row_key)
+        } else {
+            Precondition::None
         }
     }
 

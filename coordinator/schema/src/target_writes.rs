@@ -145,7 +145,8 @@ impl TargetTable {
     ) -> Result<(), Report> {
         for index in &self.sync_indexes {
             if let Some(entry) = index.entry(old, &key)? {
-                writes.add(index.destination(), entry.key, None, Precondition::None);
+                let precondition = index.ownership(&entry, &key);
+                writes.add(index.destination(), entry.key, None, precondition);
             }
         }
         self.mirror.iter().try_for_each(|mirror| mirror.remove(writes, old))?;
@@ -180,10 +181,12 @@ impl TargetTable {
                 continue;
             }
             if let Some(before) = before.filter(|_| !stays) {
-                writes.add(index.destination(), before.key, None, Precondition::None);
+                let precondition = index.ownership(&before, &key);
+                writes.add(index.destination(), before.key, None, precondition);
             }
             if let Some(after) = after {
-                let precondition = if stays { Precondition::None } else { after.precondition() };
+                let precondition =
+                    if stays { index.ownership(&after, &key) } else { after.precondition() };
                 writes.add(index.destination(), after.key, Some(after.value), precondition);
             }
         }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use batch::inverted::{SearchedColumn, is_inverted, searched_columns, tokens};
 use batch::stored_expression::{IndexedValues, may_refuse_rows};
 use bytes::Bytes;
-use catalog::objects::{Index, IndexScope, Table};
+use catalog::objects::{Index, IndexScope, IndexState, Table};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::SqlError;
@@ -47,6 +47,8 @@ pub(crate) struct EntryMaker {
     pub(crate) storage: RelationId,
     /// A duplicate is for the original table to refuse.
     pub(crate) is_of_mirror: bool,
+    /// Until the build ends, the unique entry for a row's value may be another row's.
+    pub(crate) is_building: bool,
     key: KeySchema,
     local: bool,
     indexed: IndexedValues,
@@ -165,6 +167,7 @@ impl EntryMaker {
             oid,
             storage,
             is_of_mirror,
+            is_building: index.state == IndexState::Building,
             key,
             local,
             plain: indexed.plain_columns().filter(|_| searched.is_none() && include.is_empty()),

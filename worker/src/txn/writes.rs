@@ -73,6 +73,8 @@ struct Planner {
     plan: Plan,
     edits: Edits,
     removed: HashSet<(RelationId, Bytes)>,
+    /// For each unique entry of an index that is being built: the rows that take it for their own.
+    claimants: HashMap<(RelationId, Bytes), Vec<Bytes>>,
 }
 
 /// Takes the locks that the writes need (into `held`) and plans them.
@@ -113,6 +115,7 @@ pub(crate) async fn plan(
         plan: Plan::default(),
         edits: Edits::new(),
         removed: HashSet::new(),
+        claimants: HashMap::new(),
     };
     if let Some(refused) = planner.until_decided(core, rows, Planner::plan_rows).await? {
         return Ok(Planned::Refused(refused));
@@ -169,8 +172,8 @@ async fn lock_rows(
 /// columns has locked the row for that before.)
 fn mode_of(write: &RowWrite) -> LockMode {
     match (&write.row, write.precondition) {
-        (Some(_), Precondition::Version(_) | Precondition::None) => LockMode::ForNoKeyUpdate,
         (None, _) | (Some(_), Precondition::Absent) => LockMode::ForUpdate,
+        (Some(_), _) => LockMode::ForNoKeyUpdate,
     }
 }
 
@@ -217,6 +220,7 @@ impl Planner {
             plan: Plan::default(),
             edits: Edits::new(),
             removed: HashSet::new(),
+            claimants: HashMap::new(),
         }
     }
 
@@ -241,6 +245,7 @@ impl Planner {
         self.plan = Plan::default();
         self.edits.clear();
         self.removed.clear();
+        self.claimants.clear();
         // Rows that storage does not have yet: offered ones, and those that this request writes
         // twice.
         let offered = |it: &Dependency| (it.row.clone(), Some(it.offer.row.clone()));
@@ -292,6 +297,9 @@ impl Planner {
                 },
             };
             if let Some(refused) = unmet_precondition(part, target, at, old.as_ref())? {
+                if write.row.is_none() && matches!(write.precondition, Precondition::EntryOf(_)) {
+                    continue;
+                }
                 return Ok(Step::Refused(refused));
             }
             let value = match may_replace && self.replaces(part, &write.key, old.as_ref())? {
@@ -414,6 +422,10 @@ impl Planner {
             }
             return Ok(None);
         }
+        if let Some(old) = old.as_ref().filter(|it| it.unique && maker.is_building && !is_mirror) {
+            let position = (maker.storage, old.key.clone());
+            self.claimants.entry(position).or_default().push(row_key.clone());
+        }
         if let Some(Entry { key, unique, .. }) = old.filter(|_| !same_key) {
             let position = (maker.storage, key);
             self.removed.insert(position.clone());
@@ -450,32 +462,32 @@ impl Planner {
         Ok(None)
     }
 
-    /// Whether a unique entry that comes is there already, under the locks of the entries.
+    /// Under the locks of the unique entries: refuses one that comes and is there already, and
+    /// keeps one that would go but is another row's.
     fn check_unique(&mut self) -> Result<Step<()>> {
-        for ((relation, key), edit) in &self.edits {
-            if !edit.unique
-                || edit.value.is_none()
-                || self.removed.contains(&(*relation, key.clone()))
-            {
+        let mut foreign = Vec::new();
+        for (position, edit) in self.edits.iter().filter(|(_, edit)| edit.unique) {
+            let claimants = self.claimants.get(position).map_or(&[][..], Vec::as_slice);
+            if claimants.is_empty() && (edit.value.is_none() || self.removed.contains(position)) {
                 continue;
             }
-            match self.read(edit.shard, *relation, key)? {
-                ReadOutcome::Missing => {}
+            let existing = match self.read(edit.shard, position.0, &position.1)? {
+                ReadOutcome::Missing => continue,
                 ReadOutcome::Undecided(transaction) => return Ok(Step::Undecided(transaction)),
-                ReadOutcome::Row { value, .. } => {
-                    let existing = table_key(&value)?;
-                    if existing != edit.row {
-                        let constraint = Some(edit.index);
-                        return Ok(Step::Refused(WriteOutcome::Duplicate {
-                            at: edit.at,
-                            constraint,
-                            existing,
-                            is_contested: false,
-                        }));
-                    }
-                }
+                ReadOutcome::Row { value, .. } => table_key(&value)?,
+            };
+            if existing == edit.row || claimants.contains(&existing) {
+                continue;
             }
+            if edit.value.is_some() {
+                let (at, constraint) = (edit.at, Some(edit.index));
+                let refusal =
+                    WriteOutcome::Duplicate { at, constraint, existing, is_contested: false };
+                return Ok(Step::Refused(refusal));
+            }
+            foreign.push(position.clone());
         }
+        foreign.iter().for_each(|position| _ = self.edits.remove(position));
         Ok(Step::Done(()))
     }
 
@@ -495,11 +507,18 @@ fn unmet_precondition(
     old: Option<&(Timestamp, Bytes)>,
 ) -> Result<Option<WriteOutcome>> {
     let write = &part.writes[at.1 as usize];
+    let duplicate = |existing| WriteOutcome::Duplicate {
+        at,
+        constraint: part.constraint,
+        existing,
+        is_contested: false,
+    };
     Ok(match (write.precondition, old) {
         (Precondition::Absent, Some((_, row))) => {
-            let existing = if target.is_table { write.key.clone() } else { table_key(row)? };
-            let constraint = part.constraint;
-            Some(WriteOutcome::Duplicate { at, constraint, existing, is_contested: false })
+            Some(duplicate(if target.is_table { write.key.clone() } else { table_key(row)? }))
+        }
+        (wanted @ Precondition::EntryOf(_), Some((_, entry))) => {
+            Some(table_key(entry)?).filter(|it| Precondition::entry_of(it) != wanted).map(duplicate)
         }
         (Precondition::Version(wanted), old) if old.map(|it| it.0) != Some(wanted) => {
             Some(WriteOutcome::Changed { at })

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use catalog::objects::{
-    Column, Enforcement, ForeignKey, Generated, Index, ReferentialAction, Table, UniqueConstraint,
+    Column, Enforcement, ForeignKey, Generated, Index, IndexState, ReferentialAction, Table,
+    UniqueConstraint,
 };
 use common::error::Report;
 use common::ids::Oid;
@@ -231,6 +232,7 @@ impl TableBuilder<'_> {
             .state
             .indexes_of(parent)
             .map(Arc::as_ref)
+            .filter(|index| index.state == IndexState::Ready)
             .chain(own)
             .find(|i| i.unique && i.predicate.is_none() && is_wanted(&attnums(i)));
         if let (None, Some(deferrable)) = (index, first) {
@@ -342,7 +344,9 @@ fn refuse_generated<'a>(
 pub(crate) fn refuse_types(child: &Table, parent: &Table, key: &ForeignKey) -> Result<(), Report> {
     for (from, to) in key.columns.iter().zip(&key.referenced_columns) {
         let (Some(from), Some(to)) = (child.column(*from), parent.column(*to)) else { continue };
-        if comparison(from.ty, to.ty).is_none() {
+        // Arrays of different elements have no operator. Earlier releases accepted such keys.
+        let are_other_arrays = from.ty.is_array && from.ty.scalar != to.ty.scalar;
+        if are_other_arrays || comparison(from.ty, to.ty).is_none() {
             let message = format!("foreign key constraint \"{}\" cannot be implemented", key.name);
             return Err(Report::new(SqlState::DATATYPE_MISMATCH, message).with_detail(format!(
                 "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",

@@ -57,14 +57,30 @@ pub(crate) async fn build(
     build_into(session, version, (index, IndexState::Ready), command).await
 }
 
-/// The same for the copy of an index, which readers do not use before it replaces the original.
-pub(super) async fn build_copy(
+/// The same for an index that nothing may rely on yet: a copy before it replaces the original, or
+/// that of a partitioned table before all partitions have theirs.
+pub(super) async fn build_unused(
     session: &mut SessionState,
     version: CatalogVersion,
     index: Oid,
     command: &str,
 ) -> Result<(), Report> {
     build_into(session, version, (index, IndexState::Building), command).await
+}
+
+/// Lets readers and constraints use an index that [`build_unused`] has built.
+pub(super) async fn put_to_use(session: &SessionState, index: Oid) -> Result<(), Report> {
+    complete(session, (index, IndexState::Ready), None).await.map(drop)
+}
+
+/// 55000 for an index whose build was interrupted. Its table may have duplicates.
+pub(crate) fn require_valid(index: &Index) -> Result<(), Report> {
+    if index.state == IndexState::Ready {
+        return Ok(());
+    }
+    let message = format!("index \"{}\" is not valid", index.name);
+    Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        .with_hint("Drop the index, or build it again with REINDEX."))
 }
 
 async fn build_into(

@@ -30,7 +30,7 @@ use crate::definition::table_builder::TableBuilder;
 use crate::definition::vector_index;
 use crate::dependency::temporary_keys;
 use crate::expression::index_expression;
-use crate::index::build::build;
+use crate::index::build::{build, build_unused, put_to_use};
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
 use crate::lookup::relations::missing_relation;
@@ -84,6 +84,11 @@ async fn create_all(
         let table = ObjectName::new([&schema, &partition.name]).into();
         let create = CreateIndex { name: None, table, ..create.clone() };
         create_one(session, &create, created).await?;
+    }
+    for index in created.iter().rev() {
+        if session.state().index(*index).is_some_and(|it| it.state == IndexState::Building) {
+            put_to_use(session, *index).await?;
+        }
     }
     Ok(())
 }
@@ -169,7 +174,13 @@ async fn create_one(
                 if create.concurrently { "CREATE INDEX CONCURRENTLY" } else { "CREATE INDEX" };
             created.push(oid);
             session.notices.extend(warning);
-            return if is_built { Ok(()) } else { build(session, version, oid, command).await };
+            return if is_built {
+                Ok(())
+            } else if table.is_declaratively_partitioned() && !create.table.is_only {
+                build_unused(session, version, oid, command).await
+            } else {
+                build(session, version, oid, command).await
+            };
         }
     }
     Err(too_many_attempts())

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use catalog::objects::{Enforcement, Index, Table, UniqueConstraint};
+use catalog::objects::{Enforcement, Index, IndexState, Table, UniqueConstraint};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -30,14 +30,15 @@ fn is_of_constraint(table: &Table, index: Oid) -> bool {
     table.uniques.iter().any(|key| key.enforced_by == Enforcement::Index(index))
 }
 
-/// Whether a partition has the counterpart of an index of its table.
+/// Whether a partition has a valid counterpart of an index of its table.
 pub(super) fn has_all(
     context: &DdlContext,
     partition: &Table,
     whole: &Table,
     index: &Index,
 ) -> bool {
-    counterpart(&Counterparts::new(&context.state, whole, partition), index.oid).is_some()
+    let own = counterpart(&Counterparts::new(&context.state, whole, partition), index.oid);
+    own.and_then(|own| context.state.index(own)).is_some_and(|own| own.state == IndexState::Ready)
 }
 
 /// The indexes of partitions that go with one of their table.

@@ -39,7 +39,7 @@ use crate::definition::storage_parameters::index_partitions_max;
 use crate::definition::table_builder::TableBuilder;
 use crate::expression::index_expression::bound_again;
 use crate::expression::legacy::has_outdated_code;
-use crate::index::build::build_copy;
+use crate::index::build::build_unused;
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::is_name_taken;
@@ -357,7 +357,7 @@ pub(super) async fn rebuild(
     changes.push(Change::PutPartitionMap(with_next_epochs(&state, table)?));
     propose_now(session, &changes).await?;
     let version = session.state().version();
-    build_copy(session, version, oid, command).await?;
+    build_unused(session, version, oid, command).await?;
     let state = session.state();
     let mut changes =
         vec![Change::DropIndex(oid), Change::PutPartitionMap(with_next_epochs(&state, table)?)];

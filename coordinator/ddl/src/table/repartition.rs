@@ -42,6 +42,7 @@ use crate::definition::storage_parameters::partition_options;
 use crate::definition::switches;
 use crate::definition::table_builder::{PartitionOptions, TableBuilder, key_schema, sorted};
 use crate::dependency::temporary_keys;
+use crate::index::build::require_valid;
 use crate::lookup::context::DdlContext;
 use crate::table::mirror;
 use crate::table::rewrite::{Rewrite, rewrite_into};
@@ -232,6 +233,9 @@ pub(super) async fn carry_out(
     template: &PartitionMap,
     caller: i32,
 ) -> Result<(), Report> {
+    // The copy of an index is valid, and a mirror looks for no duplicates.
+    let state = session.state();
+    state.indexes_of(old).filter(|index| index.unique).try_for_each(|it| require_valid(it))?;
     let changes =
         global_indexes(session, &DdlContext::of(session), old, &mut table, template).await?;
     let rewrite = rewrite_to(table);

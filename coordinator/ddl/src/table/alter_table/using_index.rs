@@ -17,6 +17,7 @@ use crate::change::proposal::redefine;
 use crate::comment;
 use crate::definition::draft::{UniqueDraft, timing};
 use crate::dependency::key_dependents::referencing_keys;
+use crate::index::build::require_valid;
 use crate::index::partition_indexes;
 use crate::lookup::context::DdlContext;
 use crate::lookup::new_names::refuse_taken_name;
@@ -171,6 +172,7 @@ fn fitting(context: &DdlContext, table: &Table, name: &str) -> Result<Arc<Index>
         let message = format!("index \"{name}\" does not belong to table \"{}\"", table.name);
         return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
     }
+    require_valid(&index)?;
     let unfit = |what: &str| {
         Err(Report::new(SqlState::WRONG_OBJECT_TYPE, what.to_owned())
             .with_detail("Cannot create a primary key or unique constraint using such an index."))
