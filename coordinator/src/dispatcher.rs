@@ -145,7 +145,7 @@ pub(crate) async fn execute(
     session.statement.ignores_row_events = false;
     let lacks_lease = session.coordinator.has_lost_schema_lease();
     let mut current = refreshed(session, prepared)?;
-    let kind = transaction_control::StatementKind::of(&current.bound.statement);
+    let kind = transaction_control::StatementKind::of(&current.bound.statement, session);
     let may_be_stale = kind.queries() && session.settings.read_staleness().is_some();
     let is_stale_alone = may_be_stale && session.begin_stale_read(&current).await;
     if lacks_lease && needs_schema_lease(session, &current, kind) {

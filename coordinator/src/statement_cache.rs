@@ -22,18 +22,17 @@ use common::ids::Oid;
 use common::types::{Scalar, SqlType};
 use common::user_types::{Lookup, LookupLog};
 use compiler::bound::BoundStatement;
+use executor::literals::{declared_types, values};
 use executor::prepared::{Binding, Prepared};
 use executor::session::SessionState;
 use executor::volatility::{depends_on_moment, inlines_a_moment, names_a_moment};
 use parking_lot::Mutex;
 use schema::schema_view::SchemaView;
-use schema::target_table::check_parameters;
 use syntax::ast::{Kind, visit};
 use syntax::literals::{self, Literal, Parameterised, Which};
 use syntax::parse::{ParsedStatement, parse_statements};
 use syntax::statement::Statement;
 use types::format_settings::FormatSettings;
-use types::value::text_input;
 
 /// Statements that are kept of each kind.
 const CACHED_MAX: usize = 4_096;
@@ -43,6 +42,15 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 /// The statements that a coordinator has bound lately.
 #[derive(Default)]
 pub struct StatementCache(Mutex<Entries>);
+
+/// A statement that was bound without its literals.
+pub struct Templated {
+    pub prepared: Arc<Prepared>,
+    /// The values of the parameters that stand for the literals.
+    pub values: Vec<Datum>,
+    /// For [`SessionState::literals`].
+    pub literals: Vec<Literal>,
+}
 
 #[derive(Default)]
 struct Entries {
@@ -236,11 +244,7 @@ impl StatementCache {
 
     /// The statement that a text is without its literals, with their values: from the cache where
     /// it is. `None` when the text must be taken as it is, be it only to say what is wrong with it.
-    pub fn get_or_parameterise(
-        &self,
-        session: &SessionState,
-        text: &str,
-    ) -> Option<(Arc<Prepared>, Vec<Datum>)> {
+    pub fn get_or_parameterise(&self, session: &SessionState, text: &str) -> Option<Templated> {
         match literals::parameterise(text, Which::All) {
             Some(all) if all.are_compared => self.of_template(session, all),
             all => {
@@ -256,18 +260,13 @@ impl StatementCache {
         &self,
         session: &SessionState,
         parameterised: Parameterised,
-    ) -> Option<(Arc<Prepared>, Vec<Datum>)> {
-        let declared = parameterised.literals.iter().map(|literal| match literal {
-            Literal::Int4(_) => Some(Scalar::Int4.into()),
-            Literal::Int8(_) => Some(Scalar::Int8.into()),
-            Literal::Unknown(_) => None,
-        });
+    ) -> Option<Templated> {
         let view = session.view();
         let key = CacheKey::new(
             session,
             &view,
             parameterised.template.as_str().into(),
-            declared.collect(),
+            declared_types(&parameterised.literals),
         );
         let known = self.0.lock().parameterised.get(&key);
         let binding = match known.filter(|known| known.holds_in(view.state())) {
@@ -286,19 +285,9 @@ impl StatementCache {
             }
         }?;
         let prepared = Arc::new(Prepared::new(view, binding));
-        let values = parameterised.literals.into_iter().zip(&prepared.bound.parameters).map(
-            |(literal, ty)| match literal {
-                Literal::Int4(value) => Some(Datum::Int4(value)),
-                Literal::Int8(value) => Some(Datum::Int8(value)),
-                Literal::Unknown(text) => {
-                    text_input::parse(&text, *ty, &session.input_format()).ok()
-                }
-            },
-        );
-        let values = values.collect::<Option<Vec<_>>>()?;
-        check_parameters(&prepared.bound.parameters, &values, || session.expression_settings())
-            .ok()?;
-        Some((prepared, values))
+        let literals = parameterised.literals;
+        let values = values(session, &literals, &prepared.bound.parameters).ok()?;
+        Some(Templated { prepared, values, literals })
     }
 }
 

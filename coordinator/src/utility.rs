@@ -74,7 +74,7 @@ pub(crate) async fn execute(
         }
         Statement::Deallocate(name) => deallocate(session, name.as_deref()),
         Statement::Copy(copy) if copy.is_from => {
-            Ok(StatementResult::CopyIn(Box::new(copy_in::begin(session, copy)?)))
+            Ok(StatementResult::CopyIn(Box::new(copy_in::begin(session, copy).await?)))
         }
         Statement::Copy(copy) => {
             Ok(StatementResult::CopyOut(Box::new(copy_out::begin(session, prepared, copy).await?)))

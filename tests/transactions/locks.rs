@@ -2,6 +2,7 @@
 //! locks over coordinators, clients that vanish.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod binding_again;
 mod hot_rows;
 mod replaced_tables;
 mod reused_keys;
@@ -66,6 +67,16 @@ fn until_waiting(client: &mut Client, count: i64) {
         (number(client, "select count(*) from partita.lock_waits") >= count).then_some(())
     });
     assert!(waiting.is_some(), "nobody waits");
+}
+
+/// Runs a statement that waits for a lock, until `meanwhile` has freed that. Returns its SQLSTATE.
+fn waiting_for(waiter: &mut Client, sql: &str, other: &mut Client, meanwhile: &[&str]) -> String {
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| code(&waiter.execute(sql)));
+        until_waiting(other, 1);
+        meanwhile.iter().for_each(|step| _ = other.execute_all(step).unwrap());
+        waiting.join().unwrap()
+    })
 }
 
 /// Each client locks a row of its own and then its neighbour's: a circle over the workers. One

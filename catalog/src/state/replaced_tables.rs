@@ -12,20 +12,26 @@ impl CatalogState {
     /// Whether a snapshot that has `read` some relations in the schema `before` would miss rows or
     /// values of them in `relation`.
     pub fn replaces(&self, relation: Oid, before: &Self, read: &BTreeSet<Oid>) -> bool {
-        let table = self.table_ref(relation);
-        let view = self.view_ref(relation).map(|view| (view.schema, &view.name));
-        let Some((schema, name)) = table.map(|table| (table.schema, &table.name)).or(view) else {
-            return false;
-        };
-        let predecessor = before.contents.relation_named(schema, name);
-        if predecessor.is_some_and(|old| {
-            before.is_covered(old, read) && !self.sources(relation).is_subset(&before.sources(old))
-        }) {
+        let Some((schema, name)) = self.place_of(relation) else { return false };
+        let in_place = before.contents.relation_named(schema, name);
+        let in_place = in_place.filter(|old| before.is_covered(*old, read));
+        // A schema's name or the search path can lead to the successor in another schema.
+        let displaced = read.iter().copied().filter(|old| {
+            let place = before.place_of(*old);
+            place.is_some_and(|(_, known)| known == name) && place != self.place_of(*old)
+        });
+        if in_place.into_iter().chain(displaced).any(|old| !self.shows_alike(relation, before, old))
+        {
             return true;
         }
-        let (Some(old), Some(now)) = (before.table_ref(relation), table) else { return false };
+        let (Some(old), Some(now)) = (before.table_ref(relation), self.table_ref(relation)) else {
+            return false;
+        };
         let (had, has) = (before.members(relation), self.members(relation));
-        if had.difference(&has).any(|lost| before.is_covered(*lost, read)) {
+        let is_lost = |member: &Oid| {
+            !has.contains(member) || self.position_of(*member) != before.position_of(*member)
+        };
+        if had.iter().any(|member| is_lost(member) && before.is_covered(*member, read)) {
             return true;
         }
         before.is_covered(relation, read)
@@ -52,11 +58,23 @@ impl CatalogState {
         false
     }
 
-    /// The relations that a view names, or else the relation itself.
-    fn sources(&self, relation: Oid) -> BTreeSet<Oid> {
-        match self.view_ref(relation) {
-            Some(view) => view.query.uses.iter().map(|used| used.relation).collect(),
-            None => BTreeSet::from([relation]),
+    /// The schema and the name of a table or a view.
+    fn place_of(&self, relation: Oid) -> Option<(Oid, &str)> {
+        let table = self.table_ref(relation).map(|table| (table.schema, table.name.as_str()));
+        table.or_else(|| self.view_ref(relation).map(|view| (view.schema, view.name.as_str())))
+    }
+
+    /// The parents and the bound of a declarative partition.
+    fn position_of(&self, table: Oid) -> Option<(&[Oid], &PartitionBound)> {
+        let table = self.table_ref(table)?;
+        Some((&table.parents, table.partition_bound.as_ref()?))
+    }
+
+    /// Whether `relation` is the table that `old` was `before`, or a view with the same query.
+    fn shows_alike(&self, relation: Oid, before: &Self, old: Oid) -> bool {
+        match (self.view_ref(relation), before.view_ref(old)) {
+            (Some(now), Some(then)) => now.query.definition == then.query.definition,
+            _ => relation == old,
         }
     }
 

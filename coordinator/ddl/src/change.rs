@@ -8,6 +8,7 @@
 pub(crate) mod consequences;
 pub(crate) mod ids;
 pub(crate) mod object_locks;
+pub(crate) mod overtaken_snapshot;
 pub(crate) mod proposal;
 pub(crate) mod table_locks;
 pub(crate) mod temporary_schema;

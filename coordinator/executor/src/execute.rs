@@ -44,7 +44,7 @@ use crate::triggers::Written;
 use crate::usage::sampling::SampledCall;
 use crate::write::update_delete::Change;
 use crate::write::{insert, instead_of, modifying_ctes, rules};
-use crate::{cursors, explain, transaction_control, triggers};
+use crate::{cursors, explain, literals, transaction_control, triggers};
 
 /// How often a statement follows rows that others change before it gives up.
 const ATTEMPTS_MAX: u32 = 100;
@@ -148,9 +148,28 @@ impl Running {
         session.coordinator.await_committed_changes().await
     }
 
+    /// Binds the statement to the session's newest schema, after an attempt has been undone.
+    fn bind_again(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        let has_literals = self.origin == Origin::Client && !session.literals.is_empty();
+        let declared = match has_literals {
+            true => literals::declared_types(&session.literals),
+            false => self.prepared.bound.parameters.iter().copied().map(Some).collect(),
+        };
+        let again = prepare_again(session, &self.prepared, declared)?;
+        if has_literals {
+            self.parameters =
+                literals::values(session, &session.literals, &again.bound.parameters)?;
+        }
+        if self.origin == Origin::Client && session.is_described {
+            self.prepared.require_columns(again.columns())?;
+        }
+        self.prepared = again;
+        require_own_writes(session, &self.prepared, self.origin)
+    }
+
     /// Undoes a void attempt and makes further ones, until one stands.
     async fn run_again(
-        &self,
+        &mut self,
         session: &mut SessionState,
         mut result: Result<StatementResult, Report>,
     ) -> Result<StatementResult, Report> {
@@ -161,6 +180,15 @@ impl Running {
                 return result;
             }
             self.start.restore(session, Locks::Keep).await?;
+            // The new snapshot may have rows in tables that the old binding does not know.
+            session.coordinator.await_prepared_changes().await;
+            if !session.sees(&self.prepared.view) {
+                self.bind_again(session)?;
+                if self.prepared.has_consequences {
+                    session.open_statement_block();
+                }
+                self.start.renew(session, &self.prepared);
+            }
             let attempt = &mut session.statement.attempt;
             attempt.is_void = false;
             attempt.goes_on = attempts >= SHORT_ATTEMPTS && self.prepared.bound.calls_routines;
@@ -184,8 +212,7 @@ impl Routed for Running {
     }
 
     async fn attempt(&mut self, session: &mut SessionState) -> Result<StatementResult, Report> {
-        let read = self.prepared.read_relations();
-        session.transaction.refuse_replaced(&session.coordinator, read)?;
+        session.admit_reads(&self.prepared)?;
         let (owns_block, restarts) = (self.owns_block, self.restarts_left > 0);
         let first = Attempt { owns_block, restarts, ..Attempt::default() };
         let outer = std::mem::replace(&mut session.statement.attempt, first);
@@ -196,9 +223,6 @@ impl Routed for Running {
         self.owns_block = std::mem::replace(&mut session.statement.attempt, outer).owns_block;
         // A statement that was cancelled has left its own attempt behind.
         session.statement.attempt.restarts &= self.origin == Origin::Nested;
-        if result.is_ok() {
-            session.transaction.note_used(self.prepared.read_relations());
-        }
         result
     }
 
@@ -214,12 +238,7 @@ impl Routed for Running {
             // One worker may have carried out its part where another refused.
             self.start.restore(session, Locks::Release).await?;
         }
-        let again = prepare_again(session, &self.prepared)?;
-        if self.origin == Origin::Client && session.is_described {
-            self.prepared.require_columns(again.columns())?;
-        }
-        self.prepared = again;
-        require_own_writes(session, &self.prepared, self.origin)?;
+        self.bind_again(session)?;
         // The newer schema may have given its table a trigger or a foreign key.
         self.owns_block |= self.prepared.has_consequences && session.open_block(true);
         self.start = StatementStart::new(session, &self.prepared);

@@ -40,6 +40,7 @@ mod explain;
 pub mod footprint;
 pub mod hosts;
 pub mod inner_queries;
+pub mod literals;
 pub mod locks;
 mod point;
 pub mod prepared;

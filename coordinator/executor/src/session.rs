@@ -30,6 +30,7 @@ use schema::settings::Settings;
 use schema::settings::scope::{SetByFunction, SettingsScope};
 use schema::target_table::TargetTable;
 use schema::target_tree::TargetTree;
+use syntax::literals::Literal;
 use syntax::parse::ParsedStatement;
 use txn::advisory_locks::SessionLocks;
 use txn::coordinator::{ConnectedSession, Coordinator};
@@ -85,6 +86,8 @@ pub struct SessionState {
     pub wants_batches: bool,
     /// Whether the client may know the columns of its statement before that runs.
     pub is_described: bool,
+    /// The [literals](crate::literals) that the client's statement has as its parameters, if any.
+    pub literals: Vec<Literal>,
     /// Whether the transaction has a [sample](telemetry::sample).
     pub(crate) is_sampled: bool,
     /// Where a statement that is being analyzed leaves the plan that it ran.
@@ -144,6 +147,7 @@ impl SessionState {
             notices: Vec::new(),
             wants_batches: false,
             is_described: false,
+            literals: Vec::new(),
             is_sampled: false,
             observed_plan: None,
             shared_notices: Arc::default(),

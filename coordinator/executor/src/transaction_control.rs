@@ -26,11 +26,14 @@ pub enum StatementKind {
 
 impl StatementKind {
     /// The kind of a statement.
-    pub fn of(statement: &BoundStatement) -> Self {
+    pub fn of(statement: &BoundStatement, session: &SessionState) -> Self {
+        // By itself, a program may end transactions, and only its statements count.
+        let of_program =
+            if session.transaction.is_explicit() { Self::Query } else { Self::Control };
         let BoundStatement::Utility(tree) = statement else {
             return match statement {
-                // The statements inside of it count.
-                BoundStatement::Empty | BoundStatement::Call(_) => Self::Control,
+                BoundStatement::Call(_) => of_program,
+                BoundStatement::Empty => Self::Control,
                 BoundStatement::Cursor(cursor)
                     if !matches!(cursor.as_ref(), BoundCursor::Declare(_)) =>
                 {
@@ -41,21 +44,22 @@ impl StatementKind {
         };
         match tree.as_ref() {
             Statement::Transaction(_)
-| Statement::Set { .. }
-| Statement::Show(_)
-| Statement::Discard(_)
-| Statement::Prepare { .. }
-| Statement::Deallocate(_)
-// A snapshot that is taken after it sees what it has waited for.
-| Statement::Lock(_)
-| Statement::Listen(_)
-| Statement::Unlisten(_)
-| Statement::Notify { .. }
-// What these execute counts.
-| Statement::Database(_)
-| Statement::Maintenance(_)
-| Statement::Routine(_)
-| Statement::Execute(_) => Self::Control,
+            | Statement::Set { .. }
+            | Statement::SetConstraints { .. }
+            | Statement::Show(_)
+            | Statement::Discard(_)
+            | Statement::Prepare { .. }
+            | Statement::Deallocate(_)
+            | Statement::Listen(_)
+            | Statement::Unlisten(_)
+            | Statement::Notify { .. } => Self::Control,
+            // A snapshot that is taken after it sees what it has waited for.
+            Statement::Lock(_) => Self::Control,
+            // What these execute counts.
+            Statement::Database(_) | Statement::Maintenance(_) | Statement::Execute(_) => {
+                Self::Control
+            }
+            Statement::Routine(_) => of_program,
             _ => Self::Query,
         }
     }

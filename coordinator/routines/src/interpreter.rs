@@ -44,6 +44,8 @@ pub(crate) struct Interpreter<'s> {
     pub(super) has_new_types: bool,
     /// The rows of the loops that are running, the innermost last.
     pub(super) loops: Vec<LoopRows>,
+    /// How many of those loops go over the rows that a change has returned.
+    pub(super) writing_loops: usize,
     /// While a loop's query starts: how many of its rows are wanted at first.
     pub(super) pace: Option<u64>,
     /// Statements and iterations so far.
@@ -94,6 +96,7 @@ impl<'s> Interpreter<'s> {
             expressions: CurrentExpressions::new(instance.program.fragments),
             rows_generation: 0,
             loops: Vec::new(),
+            writing_loops: 0,
             pace: None,
             steps: 0,
             unmeasured_bytes: 0,

@@ -120,7 +120,9 @@ impl Interpreter<'_> {
         let (rest, outcome) = (self.session.paced_rest(), outcome?);
         let rows = outcome.rows.ok_or_else(|| Report::internal("a loop's query gave no rows"))?;
         self.loops.push(LoopRows::Query(Arc::clone(&outcome.columns), rows, rest));
+        self.writing_loops += usize::from(outcome.is_change);
         let ended = self.each_row(into, label, body).await;
+        self.writing_loops -= usize::from(outcome.is_change);
         self.loops.pop();
         let (found, flow) = ended?;
         if !found {
@@ -191,6 +193,12 @@ impl Interpreter<'_> {
 
     /// Reads what the running loops have left, before the transaction of their queries ends.
     pub(super) async fn hold_loops(&mut self) -> Result<(), Report> {
+        if self.writing_loops > 0 {
+            return Err(Report::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "cannot perform transaction commands inside a cursor loop that is not read-only",
+            ));
+        }
         for at in 0..self.loops.len() {
             if let LoopRows::Cursor(cursor) = self.loops[at] {
                 let (columns, rows) = self.rows_of_cursor(cursor, "ALL").await?;

@@ -12,6 +12,7 @@ use executor::prepared::Prepared;
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::response::EmptyQueryResponse;
 
+use crate::statement_cache::Templated;
 use crate::wire::client::Client;
 use crate::wire::connection::ConnectionError;
 use crate::wire::guard::{Failure, Guard, without_panic};
@@ -24,6 +25,7 @@ impl Client {
         self.session.prepared.remove("");
         self.portals.remove("");
         let result = without_panic(pin!(self.run_statements(text))).await;
+        self.session.literals = Vec::new();
         let succeeded = match result {
             Ok(()) => true,
             Err(Failure::Connection(error)) => return Err(error),
@@ -42,10 +44,11 @@ impl Client {
         let text = &*self.session.settings.statement_text(text);
         let guard = self.guard();
         if !self.session.transaction.is_failed()
-            && let Some((prepared, values)) = guard.compute(|| {
+            && let Some(Templated { prepared, values, literals }) = guard.compute(|| {
                 Ok(self.session.dispatcher.statements.get_or_parameterise(&self.session, text))
             })?
         {
+            self.session.literals = literals;
             return self.run_whole(prepared, values, guard, Some(text)).await;
         }
         let statements = guard.compute(|| self.session.dispatcher.statements.get_or_parse(text))?;

@@ -60,3 +60,4 @@ mod stale_reads;
 pub mod transaction;
 pub mod transaction_block;
 pub mod transaction_numbers;
+pub mod used_tables;

@@ -500,6 +500,12 @@ impl Coordinator {
     /// its locks. One that has written rows releases them while its changes are only prepared.
     pub async fn await_committed_changes(&self) -> Result<(), Report> {
         self.catch_up().await?;
+        self.await_prepared_changes().await;
+        Ok(())
+    }
+
+    /// The same for the changes that this coordinator has heard of. It calls nobody.
+    pub async fn await_prepared_changes(&self) {
         let prepared = || {
             let state = self.cache.current();
             state
@@ -513,7 +519,6 @@ impl Coordinator {
             _ = tokio::time::timeout(CATALOG_WAIT, versions.wait_for(|_| prepared() != Some(id)))
                 .await;
         }
-        Ok(())
     }
 }
 

@@ -189,6 +189,11 @@ impl Transaction {
         self.snapshot = Some(snapshot);
     }
 
+    /// The snapshot of its block above READ COMMITTED, also while the block reads the newest rows.
+    pub fn kept_snapshot(&self) -> Option<Timestamp> {
+        self.snapshot
+    }
+
     /// Notes that it drops a table. That writes all its rows, so a serializable transaction must
     /// validate its reads.
     pub(crate) fn note_dropped_rows(&mut self) {

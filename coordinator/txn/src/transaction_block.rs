@@ -9,7 +9,6 @@
 //! undone at once, so that its locks are free.
 
 pub mod deferred;
-mod used_tables;
 
 use std::sync::Arc;
 
@@ -29,7 +28,7 @@ use crate::exported_snapshots::Exporter;
 use crate::snapshots::Snapshot;
 use crate::transaction::{Committed, Mark, SerializableReads, Transaction, late_refusal};
 use crate::transaction_block::deferred::{Deferred, DeferredMark, Task};
-use crate::transaction_block::used_tables::UsedTables;
+use crate::used_tables::UsedTables;
 
 struct Savepoint {
     name: String,
@@ -214,6 +213,22 @@ impl TransactionBlock {
     /// The snapshot of a block that keeps one.
     pub fn snapshot(&self) -> Option<&Arc<Snapshot>> {
         self.0.as_ref()?.snapshot.as_ref()
+    }
+
+    /// What has been read under the block's snapshot, if all its statements read at one.
+    pub fn used_tables(&mut self, coordinator: &Coordinator) -> Option<&mut UsedTables> {
+        let block = self.0.as_deref_mut()?;
+        let keeps_snapshot = block.modes.isolation.keeps_snapshot() || block.stale.is_some();
+        (keeps_snapshot && block.snapshot.is_some())
+            .then(|| block.used_tables.get_or_insert_with(|| UsedTables::new(coordinator)))
+    }
+
+    /// See [`UsedTables::note_overtaken`].
+    pub fn note_overtaken(&mut self, coordinator: &Coordinator, table: Oid) {
+        if let Some(block) = &mut self.0 {
+            let used = block.used_tables.get_or_insert_with(|| UsedTables::new(coordinator));
+            used.note_overtaken(&coordinator.state(), table);
+        }
     }
 
     /// Gives a block another snapshot, or none, as under READ COMMITTED; answers the one that it

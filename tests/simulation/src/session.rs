@@ -118,11 +118,12 @@ async fn statement(session: &mut Session, text: &str) -> Result<Table, Report> {
 
 async fn run(session: &mut Session, text: &str) -> Result<Table, Report> {
     if !session.transaction.is_failed()
-        && let Some((prepared, values)) =
-            session.dispatcher.statements.get_or_parameterise(session, text)
+        && let Some(templated) = session.dispatcher.statements.get_or_parameterise(session, text)
     {
-        let result = session.execute(&prepared, values).await?;
-        return table(result).await;
+        session.literals = templated.literals;
+        let result = session.execute(&templated.prepared, templated.values).await;
+        session.literals.clear();
+        return table(result?).await;
     }
     let mut last = Vec::new();
     for statement in session.dispatcher.statements.get_or_parse(text)?.iter() {

@@ -1,7 +1,7 @@
 //! A snapshot that has read a table gets its rows again or 40001, whatever replaces the table.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use super::{code, connect, number, run, start};
+use super::{code, connect, number, run, start, waiting_for};
 
 /// In PostgreSQL, removing a partition waits for the table's readers. Here the readers get an error
 /// that their snapshot is too old, so none of them misses rows.
@@ -53,8 +53,14 @@ fn snapshots_miss_no_rows_of_tables_that_are_replaced() {
     let moved = "create table c as table d; delete from d; \
                  alter table t attach partition c for values in (1)";
     let read = "select count(*) from t where a = 1";
+    let earlier_in_path = "create table postgres.t as table t; drop table public.t";
+    let in_public = "create schema postgres; create table public.t as select 1 as a";
+    let view = "create table c as select 1 as a; create view t as table c";
+    let other_column = "alter table c add b int; update c set b = a; \
+                        create or replace view t as select b as a from c";
     for (tables, change) in [
         (plain, swap),
+        (in_public, earlier_in_path),
         (plain, column),
         (inherited, "alter table c no inherit t"),
         (inherited, "drop table c"),
@@ -68,6 +74,13 @@ fn snapshots_miss_no_rows_of_tables_that_are_replaced() {
         run(&mut reader, "rollback");
         run(&mut other, "drop table if exists t, c cascade");
     }
+    other.execute_all(view).unwrap();
+    run(&mut reader, "begin isolation level repeatable read");
+    assert_eq!(number(&mut reader, read), 1);
+    other.execute_all(other_column).unwrap();
+    assert_eq!(code(&reader.execute(read)), "40001");
+    run(&mut reader, "rollback");
+    run(&mut other, "drop table c cascade");
     other.execute_all(plain).unwrap();
     run(&mut reader, "begin isolation level repeatable read");
     assert_eq!(number(&mut reader, read), 1);
@@ -140,5 +153,88 @@ fn a_replacement_is_noticed_under_a_later_name() {
         assert_eq!(code(&reader.execute(read)), "40001", "{change}");
         run(&mut reader, "rollback");
         run(&mut other, "drop table if exists t, u");
+    }
+}
+
+#[test]
+fn a_statement_by_key_notices_that_its_partition_was_split() {
+    let (_directory, partita) = start(1);
+    let (mut reader, mut other) = (connect(partita.address()), connect(partita.address()));
+    let table = "create table t (id int primary key, a int) partition by range (id); \
+                 create table t1 partition of t for values from (0) to (100); \
+                 insert into t values (70, 1)";
+    let split = "alter table t detach partition t1; \
+                 create table t2 partition of t for values from (50) to (100); \
+                 insert into t2 table t1; delete from t1; \
+                 alter table t attach partition t1 for values from (0) to (50)";
+    let read = "select a from t where id = 70";
+    for first in [read, "select 1"] {
+        for second in [read, "update t set a = 0 where id = 70", "delete from t where id = 70"] {
+            other.execute_all(table).unwrap();
+            run(&mut reader, "begin isolation level repeatable read");
+            assert_eq!(number(&mut reader, first), 1);
+            other.execute_all(split).unwrap();
+            assert_eq!(code(&reader.execute(second)), "40001", "{first}; {second}");
+            run(&mut reader, "rollback");
+            run(&mut other, "drop table t");
+        }
+    }
+}
+
+/// A statement's own snapshot is guarded too, at any isolation level.
+#[test]
+fn a_replacement_during_a_statement_is_noticed() {
+    let (_directory, partita) = start(1);
+    let (mut reader, mut other) = (connect(partita.address()), connect(partita.address()));
+    let tables = "create table t as select generate_series(1, 2) as id; create table s as table t";
+    let known = "create function known(k int) returns bool stable language plpgsql as $$ begin \
+                 if k = 2 then perform pg_advisory_xact_lock_shared(1); end if; \
+                 return exists (select from s where id = k); end $$";
+    let pause = "create function pause() returns int language plpgsql as $$ begin \
+                 perform pg_advisory_xact_lock_shared(1); perform from t; return 1; end $$";
+    other.execute_all(&format!("{tables}; {known}; {pause}")).unwrap();
+    let swap = [
+        "create table n as table s; drop table s; alter table n rename to s",
+        "select pg_advisory_unlock(1)",
+    ];
+    run(&mut other, "select pg_advisory_lock(1)");
+    let delete = "delete from t where not known(id)";
+    assert_eq!(waiting_for(&mut reader, delete, &mut other, &swap), "40001");
+
+    run(&mut other, "select pg_advisory_lock(1)");
+    run(&mut reader, "begin isolation level repeatable read");
+    let count = "select count(*), pause() from s";
+    assert_eq!(waiting_for(&mut reader, count, &mut other, &swap), "00000");
+    assert_eq!(code(&reader.execute("table s")), "40001");
+}
+
+/// A change that copies the newest rows may commit. Its block would overwrite them unseen.
+#[test]
+fn a_block_does_not_read_newer_rows_through_its_own_schema_change() {
+    let (_directory, partita) = start(1);
+    let (mut block, mut other) = (connect(partita.address()), connect(partita.address()));
+    for change in [
+        "create index on t (b)",
+        "alter table t add unique (a, b)",
+        "alter table t drop constraint t_pkey",
+        "alter table t partition by hash (b) with (partitions = 2)",
+    ] {
+        for (write, expected) in [
+            ("update t set b = 150", "40001"),
+            ("delete from t", "40001"),
+            ("select from t for share", "00000"),
+        ] {
+            run(&mut other, "create table t (a int primary key, b int)");
+            run(&mut other, "insert into t values (1, 100)");
+            run(&mut block, "begin isolation level repeatable read");
+            assert_eq!(number(&mut block, "select b from t"), 100);
+            run(&mut other, write);
+            run(&mut block, "insert into t values (2, 0)");
+            run(&mut block, change);
+            let update = block.execute("update t set b = 90 where a = 1");
+            assert_eq!(code(&update), expected, "{write}; {change}");
+            run(&mut block, "rollback");
+            run(&mut other, "drop table t");
+        }
     }
 }

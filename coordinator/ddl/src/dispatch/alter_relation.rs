@@ -182,7 +182,9 @@ async fn of_table(
     for action in actions {
         refuse_by_kind(table, action)?;
     }
-    let renames = |action: &TableAction| matches!(action, TableAction::RenameColumn { .. });
+    let renames = |action: &TableAction| {
+        matches!(action, TableAction::RenameColumn { .. } | TableAction::RenameConstraint { .. })
+    };
     if !actions.iter().all(renames) {
         refuse_pending(session, table, "ALTER TABLE").await?;
     }

@@ -19,6 +19,7 @@ use schema::target_table::TargetTable;
 use schema::write_set::{Destination, Refusal, WriteSet};
 use txn::transaction::is_stale;
 
+use crate::change::overtaken_snapshot;
 use crate::change::proposal::{ATTEMPTS_MAX, too_many_attempts};
 use crate::index::build::duplicate_in_build;
 
@@ -29,6 +30,7 @@ const ROWS_AT_ONCE: u32 = 2_000;
 pub(crate) struct RowBatches<'a> {
     source: Destination<'a>,
     version: CatalogVersion,
+    read_at: ReadAt,
     /// The partition that is read, and from which key on.
     at: (usize, Option<Bytes>),
 }
@@ -41,7 +43,12 @@ impl<'a> RowBatches<'a> {
 
     /// The same for any key space, such as the entries of a global index.
     pub(crate) fn of(source: Destination<'a>, version: CatalogVersion) -> Self {
-        Self { source, version, at: (0, None) }
+        Self { source, version, read_at: ReadAt::Newest, at: (0, None) }
+    }
+
+    /// The same at a snapshot, in place of the newest rows.
+    pub(crate) fn at(self, read_at: ReadAt) -> Self {
+        Self { read_at, ..self }
     }
 
     /// The next rows, by key; none at the end.
@@ -52,7 +59,7 @@ impl<'a> RowBatches<'a> {
         while let Some(partition) = self.source.map.partitions.get(self.at.0) {
             let range = self.source.bounds.range(self.at.0);
             let request = RangeRequest {
-                context: session.reading(self.version, ReadAt::Newest).at_group(partition.group),
+                context: session.reading(self.version, self.read_at).at_group(partition.group),
                 relation: self.source.relation,
                 partition: batch::access::paths::partition_ref(partition),
                 lo: self.at.1.take().unwrap_or(range.lo),
@@ -108,6 +115,7 @@ pub(super) async fn write_again(
     table: &Arc<Table>,
     index: &Index,
 ) -> Result<(), Report> {
+    overtaken_snapshot::note(session, table).await?;
     let mut target = TargetTable::new(state, table, &session.expression_settings())?;
     // No row changes, so the stream gets nothing, and publications have nothing to forbid.
     target.captured = None;

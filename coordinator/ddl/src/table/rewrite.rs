@@ -35,6 +35,7 @@ use types::format_settings::FormatSettings;
 use types::value::{text_input, text_output};
 
 use crate::change::ids::Ids;
+use crate::change::overtaken_snapshot;
 use crate::change::proposal::propose_now;
 use crate::change::table_locks::locked;
 use crate::definition::index_keys::with_current_keys;
@@ -85,6 +86,9 @@ pub(crate) async fn rewrite_into(
     let old = locked(session, oid).await?;
     let state = session.state();
     let rewrite = plan(&state, &old)?;
+    if rewrite.source.is_none() {
+        overtaken_snapshot::note(session, &old).await?;
+    }
     let hidden = hidden(session, &state, &old, &rewrite, layout).await?;
     let mut changes = vec![Change::CreateTable(while_filled(&old, &hidden.table, &rewrite))];
     changes.extend(hidden.indexes.iter().map(|(_, index)| Change::CreateIndex(index.clone())));

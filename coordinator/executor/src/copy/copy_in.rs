@@ -16,9 +16,9 @@ use functions::domains::Guard;
 use functions::evaluation::call_order::RowCalls;
 use functions::routines::has_call;
 use futures::future::BoxFuture;
+use rpc::locks::LockMode;
 use schema::privileges::{check_expression, refused_in_tables};
 use schema::target_table::{TargetTable, check_domain, guard};
-use schema::target_tree::Member;
 use syntax::ast;
 use syntax::statement::copy::{Copy, CopyRows};
 use types::copy::{CopyFormat, CopyReader, CopyRow};
@@ -33,6 +33,7 @@ use crate::copy::skipped_rows::SkippedRows;
 use crate::copy::target::CopyTable;
 use crate::execute::attempt::{HeldSnapshot, snapshot_for_functions};
 use crate::execute::end_statement;
+use crate::locks::lock_table;
 use crate::redaction::redact;
 use crate::routine_calls::expression::Expression;
 use crate::routine_calls::with_calls;
@@ -46,6 +47,8 @@ use crate::write::row_checks::RowChecks;
 
 /// A line is shown in an error's context up to this many bytes, as in PostgreSQL.
 const SHOWN_BYTES_MAX: usize = 100;
+/// How often a name is followed to another table after a wait for the lock.
+const ATTEMPTS_MAX: usize = 100;
 
 /// Where a visible column's value comes from.
 enum Source {
@@ -65,7 +68,7 @@ pub struct CopyIn {
     batch: SerialBatch,
     skipped: Option<SkippedRows>,
     writer: Writer,
-    /// Foreign keys are checked at its end; it runs in a block of its own.
+    /// Whether it runs in a block of its own.
     ends_block: bool,
     /// The table, if it has triggers.
     written: Vec<Written>,
@@ -132,26 +135,28 @@ struct RowDecoder {
     transcoder: Option<Transcoder>,
 }
 
-/// Checks the statement and makes ready for the data.
-pub fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> {
+/// Checks the statement and makes ready for the data. The data cannot be read twice, so the table
+/// is locked first, and keeps its definition until the last row.
+pub async fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> {
     let CopyRows::Table { name, columns } = &copy.rows else {
         return Err(Report::new(SqlState::SYNTAX_ERROR, "COPY query must not be used with FROM"));
     };
     let file = files::named(session, &copy.file, true)?;
 
-    let table = CopyTable::find(session, name, columns, true)?;
-    let (mut copy, needs_block) =
-        compile(&mut *AsOwner::in_job(session, table.relation.oid)?, copy, table)?;
-    (copy.file, copy.ends_block) = (file, needs_block && session.open_block(true));
-    Ok(copy)
+    let mut locked = CopyTable::find(session, name, columns, true)?.relation.oid;
+    let ends_block = session.open_block(true);
+    for _ in 0..ATTEMPTS_MAX {
+        lock_table::lock_where_live(session, locked, LockMode::RowExclusive).await?;
+        let table = CopyTable::find(session, name, columns, true)?;
+        if std::mem::replace(&mut locked, table.relation.oid) == locked {
+            let copy = compile(&mut *AsOwner::in_job(session, locked)?, copy, table)?;
+            return Ok(CopyIn { file, ends_block, ..copy });
+        }
+    }
+    Err(lock_table::outdated())
 }
 
-/// Also answers whether the COPY needs a transaction block.
-fn compile(
-    session: &mut SessionState,
-    copy: &Copy,
-    table: CopyTable,
-) -> Result<(CopyIn, bool), Report> {
+fn compile(session: &mut SessionState, copy: &Copy, table: CopyTable) -> Result<CopyIn, Report> {
     let settings = session.expression_settings();
     let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(&session.view());
     let fields = fields(&table);
@@ -184,7 +189,7 @@ fn compile(
     let reader = CopyReader::new(options, fields.len());
     session.statement.row_events.clear();
     session.statement.found_keys.clear();
-    let (target, mut writer, written, has_consequences) = writer(session, &table, &settings)?;
+    let (target, mut writer, written) = writer(session, &table, &settings)?;
     // A condition reads the defaults, and a trigger or a function may ask for `currval`.
     let may_wait = condition.is_none()
         && matches!(&writer, Writer::Table(writer) if !writer.runs_code)
@@ -212,7 +217,7 @@ fn compile(
         null,
         transcoder: Transcoder::of(session),
     };
-    let copy = CopyIn {
+    Ok(CopyIn {
         file: None,
         relation: table.relation.oid,
         reader,
@@ -223,8 +228,7 @@ fn compile(
         ends_block: false,
         written,
         has_begun: false,
-    };
-    Ok((copy, has_consequences || has_calls))
+    })
 }
 
 /// 42501 for a function that the rows would pass through and the role may not execute.
@@ -255,9 +259,8 @@ fn check_functions(
     refused_in_tables(&state, session.role(), &accesses).map_or(Ok(()), Err)
 }
 
-/// The table, what takes the rows, what has statement triggers, and whether there is more to do
-/// than to write.
-type Destination = (Option<Arc<TargetTable>>, Writer, Vec<Written>, bool);
+/// The table, what takes the rows, and what has statement triggers.
+type Destination = (Option<Arc<TargetTable>>, Writer, Vec<Written>);
 
 fn writer(
     session: &mut SessionState,
@@ -269,15 +272,13 @@ fn writer(
         let written = of_view(session, &view, Event::Insert);
         let domains = view.columns.iter().map(|(_, ty)| guard(*ty, ty.alias_oid(), settings));
         let domains = domains.collect::<Result<_, _>>()?;
-        return Ok((None, Writer::View(view, domains, 0), written, true));
+        return Ok((None, Writer::View(view, domains, 0), written));
     }
     let targets = view.target_tree(table.relation.oid, settings)?;
     let target = Arc::clone(targets.root());
     let written = of_table(&target, Event::Insert);
-    let has_consequences = has_more(&targets.members()[0])
-        || (targets.is_declaratively_partitioned() && targets.members().iter().any(has_more));
     let writer = Box::new(RowWriter::new(session, targets));
-    Ok((Some(target), Writer::Table(writer), written, has_consequences))
+    Ok((Some(target), Writer::Table(writer), written))
 }
 
 /// The source of each visible column: a field of the data, or its default. If rows `may_wait`,
@@ -356,14 +357,6 @@ fn fields(table: &CopyTable) -> Vec<(String, SqlType)> {
         .iter()
         .map(|at| (table.relation.columns[*at].name.clone(), table.relation.columns[*at].ty))
         .collect()
-}
-
-/// Whether more than writing is to be done for rows of a table.
-fn has_more(member: &Member) -> bool {
-    member.target.foreign_keys.is_some()
-        || member.target.is_watched
-        || member.target.calls_routines
-        || !member.target.table.triggers.is_empty()
 }
 
 /// The condition of WHERE over visible rows.

@@ -93,10 +93,8 @@ async fn rows_of(
         bound.locking.is_empty() && !bound.calls_routines && prepared.incremental_views.is_empty();
     let result = match &bound.statement {
         BoundStatement::Query { query } if is_plain => {
-            session.transaction.refuse_replaced(&session.coordinator, prepared.read_relations())?;
-            let result = select::execute(session, prepared, query, &[], Wanted::Batches).await?;
-            session.transaction.note_used(prepared.read_relations());
-            result
+            session.admit_reads(prepared)?;
+            select::execute(session, prepared, query, &[], Wanted::Batches).await?
         }
         _ => {
             // Writing the data may fail, so what the query changes commits after that.

@@ -133,7 +133,6 @@ impl SessionState {
     pub fn pace(&mut self, prepared: &Prepared, rows: Option<u64>) {
         let is_paced = |_: &u64| {
             calls_volatile(prepared)
-                && prepared.bound.locking.is_empty()
                 && matches!(&prepared.bound.statement, BoundStatement::Query { query }
                     if query.plan.only_row().is_none())
         };

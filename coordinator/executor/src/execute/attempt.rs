@@ -17,6 +17,7 @@ use rpc::worker_api::{ReadAt, Reading, ReadingTransaction};
 use schema::isolation::concurrent_change;
 use txn::snapshots::Snapshot;
 use txn::transaction::row_watch::RowWatch;
+use txn::used_tables::UsedTables;
 
 use crate::cursors::lost_rows;
 use crate::footprint::Footprint;
@@ -60,6 +61,8 @@ pub(crate) struct Attempt {
 pub(crate) struct HeldSnapshot {
     pub snapshot: Arc<Snapshot>,
     own: Option<ReadingTransaction>,
+    /// What the statement and its STABLE functions have read under it.
+    used_tables: Mutex<UsedTables>,
 }
 
 /// Keeps the snapshot and the watch of an attempt, until its rows are written. Constraints and
@@ -116,6 +119,9 @@ impl AttemptScope {
             }
             None => None,
         };
+        if let Some(held) = &snapshot {
+            held.used_tables.lock().admit(&session.coordinator, prepared.read_relations())?;
+        }
         let attempt = &mut session.statement.attempt;
         attempt.snapshot = snapshot.as_ref().map(Arc::downgrade).unwrap_or_default();
         attempt.watch = Weak::new();
@@ -214,7 +220,9 @@ async fn snapshot_in(
 ) -> Result<Arc<HeldSnapshot>, Report> {
     session.flush().await?;
     let (snapshot, _) = read_context(session, version).await?;
-    Ok(Arc::new(HeldSnapshot { snapshot, own: session.reading(version, ReadAt::Newest).own }))
+    let own = session.reading(version, ReadAt::Newest).own;
+    let used_tables = Mutex::new(UsedTables::new(&session.coordinator));
+    Ok(Arc::new(HeldSnapshot { snapshot, own, used_tables }))
 }
 
 /// Watches the tables whose existing rows a statement changes or locks, if it runs any code.
@@ -279,6 +287,12 @@ impl SessionState {
     pub(crate) fn open_statement_block(&mut self) {
         let is_new = self.open_block(true);
         self.statement.attempt.owns_block |= is_new;
+    }
+
+    /// Lets a statement read its relations under the block's snapshot; see [`UsedTables::admit`].
+    pub(crate) fn admit_reads(&mut self, prepared: &Prepared) -> Result<(), Report> {
+        let used = self.transaction.used_tables(&self.coordinator);
+        used.map_or(Ok(()), |used| used.admit(&self.coordinator, prepared.read_relations()))
     }
 
     /// The snapshot of the running statement, if the block or the statement holds one.

@@ -81,20 +81,29 @@ impl StatementStart {
         }
     }
 
+    /// Records what another binding of the statement can change. The locks that its attempts have
+    /// kept still count as the statement's.
+    pub(super) fn renew(&mut self, session: &mut SessionState, prepared: &Prepared) {
+        *self = Self { writes: std::mem::take(&mut self.writes), ..Self::new(session, prepared) };
+    }
+
     /// Whether the transaction may hold locks from before the statement.
     pub(super) fn follows_locks(&self) -> bool {
         self.writes.follows_locks
     }
 
-    /// Undoes what the statement has done. The rows that it has fetched from an earlier cursor
-    /// cannot be given back, so it fails with 40001 then.
+    /// Undoes what the statement has done. It fails with 40001 if the statement has moved or
+    /// closed an earlier cursor, which cannot be undone.
     pub(super) async fn restore(
         &self,
         session: &mut SessionState,
         locks: Locks,
     ) -> Result<(), Report> {
         let mut cursors = self.of_code.iter().flat_map(|before| &before.cursors);
-        if cursors.any(|(cursor, moves)| cursor.moves() != *moves) {
+        let is_open = |it: &Arc<Cursor>| {
+            session.cursors.get(&it.name).is_some_and(|now| Arc::ptr_eq(it, &now))
+        };
+        if cursors.any(|(cursor, moves)| cursor.moves() != *moves || !is_open(cursor)) {
             return Err(concurrent_change(false));
         }
         match locks {

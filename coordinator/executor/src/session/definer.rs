@@ -73,8 +73,8 @@ fn prepare_as(
 pub(crate) fn prepare_again(
     session: &mut SessionState,
     prepared: &Prepared,
+    declared: Vec<Option<SqlType>>,
 ) -> Result<Arc<Prepared>, Report> {
-    let declared = prepared.bound.parameters.iter().copied().map(Some).collect();
     let again = if prepared.role == session.role() {
         session.prepare(&prepared.statement, declared)?
     } else {

@@ -61,7 +61,11 @@ pub(super) async fn fire_all(
     session: &mut SessionState,
     events: Vec<RowEvent>,
 ) -> Result<(), Report> {
-    let (mut deferred, mut of_keys) = (Vec::new(), KeyChecks::new());
+    // A function must not see rows that a key refuses.
+    let (immediate, mut of_keys) = (immediate_keys(session, &events)?, KeyChecks::new());
+    let checked: Vec<(Oid, Oid)> = immediate.keys().copied().collect();
+    check_keys(session, immediate).await?;
+    let mut deferred = Vec::new();
     for event in events {
         let Some(target) =
             session.view().target_table(event.table, &session.expression_settings())?
@@ -88,15 +92,35 @@ pub(super) async fn fire_all(
                 }
                 let (constraint, what) = (trigger.oid, What::Fires(Box::new(event.clone())));
                 deferred.push(Task { constraint, child: event.table, number: 0, what });
-            } else if trigger.is_of_key() {
-                of_keys.entry((event.table, trigger.oid)).or_default().push(event.clone());
-            } else {
+            } else if !trigger.is_of_key() {
                 run(session, &target, trigger, versions(&event), FiringStage::Function).await?;
+            } else if !checked.contains(&(event.table, trigger.oid)) {
+                // A function has made the key immediate.
+                of_keys.entry((event.table, trigger.oid)).or_default().push(event.clone());
             }
         }
     }
     check_keys(session, of_keys).await?;
     session.transaction.defer(deferred)
+}
+
+/// The checks of keys that do not wait for the end of the transaction.
+fn immediate_keys(session: &SessionState, events: &[RowEvent]) -> Result<KeyChecks, Report> {
+    let (view, settings) = (session.view(), session.expression_settings());
+    let mut checks = KeyChecks::new();
+    for events in events.chunk_by(|one, next| one.table == next.table) {
+        let Some(target) = view.target_table(events[0].table, &settings)? else { continue };
+        for trigger in of_table(&target).filter(|trigger| trigger.is_of_key()) {
+            let defers = |timing| session.transaction.defers_trigger(trigger.oid, timing);
+            if session.settings.activates(trigger) && !trigger.constraint.is_some_and(defers) {
+                checks
+                    .entry((target.table.oid, trigger.oid))
+                    .or_default()
+                    .extend_from_slice(events);
+            }
+        }
+    }
+    Ok(checks)
 }
 
 /// Runs the triggers that have waited.

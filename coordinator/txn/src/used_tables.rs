@@ -1,8 +1,8 @@
-//! The tables and views that a block has read under its snapshot.
+//! The tables and views that have been read under one snapshot, of a block or of a statement.
 //!
 //! In PostgreSQL a schema change waits for a table's readers. Here readers take no lock, so another
 //! transaction can give a table's name to a copy, or take rows from it with a child. The snapshot
-//! would find less than before, so the block's next statement that reads that name fails instead.
+//! would find less than before, so its next query that reads that name fails instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
 
-use super::{Block, TransactionBlock};
 use crate::coordinator::Coordinator;
 
-pub(super) struct UsedTables {
+/// See the module.
+pub struct UsedTables {
     earlier: Vec<FirstUses>,
     /// Its schema is that of the last check.
     current: FirstUses,
@@ -23,9 +23,11 @@ pub(super) struct UsedTables {
     checked: BTreeSet<Oid>,
     /// The schema in which each relation was last read.
     used: BTreeMap<Oid, Arc<CatalogState>>,
+    /// The tables that show newer rows than the snapshot has, and their ancestors.
+    overtaken: BTreeSet<Oid>,
 }
 
-/// The relations whose definitions a block has read for the first time under one schema.
+/// The relations whose definitions were read for the first time under one schema.
 struct FirstUses {
     /// The committed schema, without the block's own changes.
     state: Arc<CatalogState>,
@@ -33,12 +35,46 @@ struct FirstUses {
 }
 
 impl UsedTables {
-    fn new(state: Arc<CatalogState>) -> Self {
+    /// Those of a snapshot that has read nothing yet.
+    pub fn new(coordinator: &Coordinator) -> Self {
         Self {
             earlier: Vec::new(),
-            current: FirstUses { state, relations: BTreeSet::new() },
+            current: FirstUses { state: coordinator.state(), relations: BTreeSet::new() },
             checked: BTreeSet::new(),
             used: BTreeMap::new(),
+            overtaken: BTreeSet::new(),
+        }
+    }
+
+    /// Notes the relations that a statement is about to read. It fails with 40001 if one of them
+    /// has lost rows or values that were read earlier.
+    pub fn admit(
+        &mut self,
+        coordinator: &Coordinator,
+        relations: impl Iterator<Item = Oid>,
+    ) -> Result<(), Report> {
+        if self.current.state.schema_version() != coordinator.cache.peek().schema_version() {
+            self.advance(coordinator.state());
+        }
+        for relation in relations {
+            if self.overtaken.contains(&relation) || self.is_replaced(relation) {
+                let message = "could not serialize access due to concurrent schema change";
+                return Err(Report::new(SqlState::SERIALIZATION_FAILURE, message)
+                    .with_hint("The transaction might succeed if retried."));
+            }
+            self.note(relation);
+        }
+        Ok(())
+    }
+
+    /// Notes that the transaction has written rows into a table that others have committed since
+    /// its snapshot. It cannot read that table any more.
+    pub(crate) fn note_overtaken(&mut self, state: &CatalogState, table: Oid) {
+        let mut open = vec![table];
+        while let Some(next) = open.pop() {
+            if self.overtaken.insert(next) {
+                open.extend(state.table_ref(next).into_iter().flat_map(|table| &table.parents));
+            }
         }
     }
 
@@ -71,39 +107,5 @@ impl UsedTables {
         }
         self.checked.insert(relation);
         false
-    }
-}
-
-impl TransactionBlock {
-    /// 40001 if one of the relations that a statement reads has lost rows or values which the block
-    /// has read.
-    pub fn refuse_replaced(
-        &mut self,
-        coordinator: &Coordinator,
-        mut relations: impl Iterator<Item = Oid>,
-    ) -> Result<(), Report> {
-        let Some(block) = self.keeping_snapshot() else { return Ok(()) };
-        let tables = block.used_tables.get_or_insert_with(|| UsedTables::new(coordinator.state()));
-        if tables.current.state.schema_version() != coordinator.cache.peek().schema_version() {
-            tables.advance(coordinator.state());
-        }
-        if relations.any(|relation| tables.is_replaced(relation)) {
-            let message = "could not serialize access due to concurrent schema change";
-            return Err(Report::new(SqlState::SERIALIZATION_FAILURE, message)
-                .with_hint("The transaction might succeed if retried."));
-        }
-        Ok(())
-    }
-
-    /// Notes the relations that a statement has read.
-    pub fn note_used(&mut self, relations: impl Iterator<Item = Oid>) {
-        if let Some(tables) = self.0.as_mut().and_then(|block| block.used_tables.as_mut()) {
-            relations.for_each(|relation| tables.note(relation));
-        }
-    }
-
-    fn keeping_snapshot(&mut self) -> Option<&mut Block> {
-        let block = self.0.as_deref_mut()?;
-        (block.modes.isolation.keeps_snapshot() && block.snapshot.is_some()).then_some(block)
     }
 }

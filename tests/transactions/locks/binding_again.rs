@@ -1,0 +1,91 @@
+//! A statement that has waited runs again as if it had been sent after the wait.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use super::{code, connect, number, run, start, until_waiting, waiting_for};
+
+#[test]
+fn a_new_snapshot_is_read_through_the_new_schema() {
+    let (_directory, partita) = start(1);
+    let (mut waiter, mut other) = (connect(partita.address()), connect(partita.address()));
+    let delete = "delete from t where id = 1 or not exists (select from s where s.id = t.id)";
+    for (source, change) in [
+        (
+            "create table s (id int, a int) partition by range (a); \
+             create table s1 partition of s for values from (0) to (9); insert into s table t",
+            "create table s2 partition of s default; update s set a = a + 100",
+        ),
+        (
+            "create table s as table t",
+            "create table c () inherits (s); \
+             with moved as (delete from only s returning *) insert into c table moved",
+        ),
+        (
+            "create table o as table t; create view s as table o",
+            "create table n as table o; create or replace view s as table n; delete from o",
+        ),
+    ] {
+        other.execute_all("create schema postgres; create table t (id int, a int)").unwrap();
+        other.execute_all(&format!("insert into t values (1, 1), (2, 2); {source}")).unwrap();
+        other.execute_all("begin; update t set a = a + 1").unwrap();
+        assert_eq!(waiting_for(&mut waiter, delete, &mut other, &[change, "commit"]), "00000");
+        assert_eq!(number(&mut waiter, "select count(*) from t"), 1, "{change}");
+        run(&mut other, "drop schema postgres cascade");
+    }
+}
+
+#[test]
+fn literals_are_read_as_the_new_type() {
+    let (_directory, partita) = start(1);
+    let (mut waiter, mut other) = (connect(partita.address()), connect(partita.address()));
+    for (old, new, text) in [
+        ("date", "timestamp", "2020-01-01 10:00:00"),
+        ("int", "text", "007"),
+        ("real", "float8", "0.123456789012"),
+    ] {
+        for write in ["insert into t values (2, '{}')", "update t set v = '{}' where id = 1"] {
+            run(&mut other, &format!("create table t (id int primary key, v {old})"));
+            run(&mut other, "insert into t values (1)");
+            other.execute_all(&format!("begin; alter table t alter v type {new}")).unwrap();
+            let write = write.replace("{}", text);
+            assert_eq!(waiting_for(&mut waiter, &write, &mut other, &["commit"]), "00000");
+            assert_eq!(other.value("select max(v) from t").unwrap().unwrap(), text, "{write}");
+            run(&mut other, "drop table t");
+        }
+    }
+}
+
+/// Its second attempt would not find the cursor, and so take another branch than the first.
+#[test]
+fn a_statement_that_has_closed_a_cursor_does_not_run_again() {
+    let (_directory, partita) = start(1);
+    let (mut waiter, mut other) = (connect(partita.address()), connect(partita.address()));
+    let closing = "create function closing() returns bool language plpgsql as $$ begin \
+                   if exists (select from pg_cursors where name = 'c') then execute 'close c'; end if; \
+                   return true; end $$";
+    other.execute_all(&format!("create table t as select 1 as a; {closing}")).unwrap();
+    other.execute_all("begin; update t set a = 2").unwrap();
+    waiter.execute_all("begin; declare c cursor for select 1").unwrap();
+    let update = "update t set a = 3 where closing()";
+    assert_eq!(waiting_for(&mut waiter, update, &mut other, &["commit"]), "40001");
+}
+
+/// Its data cannot be read twice, so it waits before it is bound.
+#[test]
+fn copy_waits_for_a_schema_change_and_keeps_the_next_one_waiting() {
+    let (_directory, partita) = start(2);
+    let (mut waiter, mut other) = (connect(partita.address()), connect(partita.address()));
+    run(&mut other, "create table t (v int) with (partitions = 4)");
+    other.execute_all("begin; alter table t alter v type text").unwrap();
+    std::thread::scope(|scope| {
+        let copying = scope.spawn(|| waiter.copy_in("copy t from stdin", "007\n").unwrap());
+        until_waiting(&mut other, 1);
+        run(&mut other, "commit");
+        assert_eq!(copying.join().unwrap().count(), 1);
+    });
+    assert_eq!(other.value("table t").unwrap().unwrap(), "007");
+
+    run(&mut waiter, "begin");
+    waiter.copy_in("copy t from stdin", "").unwrap();
+    run(&mut other, "set lock_timeout = '10ms'");
+    assert_eq!(code(&other.execute("alter table t add w int")), "55P03");
+}
