@@ -203,6 +203,7 @@ impl Comparison<'_> {
         let event = &self.history.events[at];
         let is_row_error =
             |report: &Report| ROW_ERRORS.iter().any(|it| report.code.starts_with(it));
+        let is_ordered = event.step.has("ordered") || self.history.has("orders");
         let class = match (expected, &event.outcome) {
             (Ok(one), Ok(other)) if one.tag != other.tag => "another count".to_owned(),
             (Ok(one), Ok(other)) if comparable_rows(one) != comparable_rows(other) => {
@@ -212,13 +213,13 @@ impl Comparison<'_> {
             (Err(one), Err(other)) if one.code == other.code || one.code == "0A000" => {
                 return Verdict::Equal;
             }
+            // The servers look at different moments whether a table is in use.
+            (Err(_), Err(other)) if other.code == "55006" => return Verdict::Equal,
             (Err(one), Err(other)) if is_row_error(one) && is_row_error(other) => {
                 return Verdict::Equal;
             }
             (Err(report), _) if self.is_own_limit(at, report) => return Verdict::Open,
-            (Err(report), Ok(_)) | (Ok(_), Err(report))
-                if event.step.has("ordered") && is_row_error(report) =>
-            {
+            (Err(report), Ok(_)) | (Ok(_), Err(report)) if is_ordered && is_row_error(report) => {
                 return Verdict::Open;
             }
             (Err(one), Err(other)) => format!("{} instead of {}", other.code, one.code),
@@ -237,10 +238,29 @@ impl Comparison<'_> {
     /// Whether PostgreSQL's error follows from its implementation, so that a step may succeed
     /// elsewhere. A write conflict may also be reported later, as long as the step does not last.
     fn is_own_limit(&self, at: usize, report: &Report) -> bool {
+        let step = &self.history.events[at].step;
+        let mut texts = report.context.iter().chain([&step.sql]);
         match report.code.as_str() {
+            // An update under FOR UPDATE counts there as one of the key, whatever it has changed.
+            "40001" if texts.any(|text| text.contains("FOR KEY SHARE")) => true,
             "40001" if report.message.contains("due to concurrent") => {
                 !self.history.committed().iter().any(|it| it.events.contains(&at))
             }
+            // PL/pgSQL has kept a plan from before the type of a trigger's column changed.
+            "42804" => report.message.contains("does not match that when preparing the plan"),
+            // A type change adds a child's constraint again, beside one that is NOT VALID.
+            "42P17" => report.message.contains("conflicts with NOT VALID"),
+            // Each second update of a row in a transaction checks its unchanged reference.
+            "23503" => {
+                let is_second = self.history.events[at].status != 'I' || step.sql.starts_with("DO");
+                is_second
+                    && !step.sql.contains("INSERT")
+                    && self.history.has("unvalidated")
+                    && report.message.starts_with("insert or update")
+                    && !step.has("ddl")
+            }
+            // Partita reads the strings of a constraint as the new type of their column.
+            "42883" => step.has("ddl") && step.sql.contains(" TYPE "),
             "0A000" | "40001" | "40P01" | "54000" | "55006" | "XX000" => true,
             _ => false,
         }

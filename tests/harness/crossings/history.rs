@@ -130,9 +130,10 @@ impl History {
             .filter_map(|at| Some((&self.events[at].step, self.events[at].outcome.as_ref().ok()?)))
     }
 
-    /// Whether a step that succeeded has this mark.
+    /// Whether a step that may have taken effect has this mark.
     pub(super) fn has(&self, mark: &str) -> bool {
-        self.events.iter().any(|event| event.outcome.is_ok() && event.step.has(mark))
+        let counts = |event: &&Event| event.outcome.is_ok() || event.step.has("commits");
+        self.events.iter().filter(counts).any(|event| event.step.has(mark))
     }
 
     /// Whether a check applies: no step has made its claim untrue.
