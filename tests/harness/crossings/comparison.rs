@@ -246,6 +246,10 @@ impl Comparison<'_> {
             "40001" if report.message.contains("due to concurrent") => {
                 !self.history.committed().iter().any(|it| it.events.contains(&at))
             }
+            // Partita also takes a foreign key between arrays of different numbers.
+            "42804" if report.detail.as_ref().is_some_and(|it| it.ends_with("[].")) => {
+                report.message.starts_with("foreign key constraint")
+            }
             // PL/pgSQL has kept a plan from before the type of a trigger's column changed.
             "42804" => report.message.contains("does not match that when preparing the plan"),
             // A type change adds a child's constraint again, beside one that is NOT VALID.

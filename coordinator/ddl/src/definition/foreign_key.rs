@@ -344,9 +344,7 @@ fn refuse_generated<'a>(
 pub(crate) fn refuse_types(child: &Table, parent: &Table, key: &ForeignKey) -> Result<(), Report> {
     for (from, to) in key.columns.iter().zip(&key.referenced_columns) {
         let (Some(from), Some(to)) = (child.column(*from), parent.column(*to)) else { continue };
-        // Arrays of different elements have no operator. Earlier releases accepted such keys.
-        let are_other_arrays = from.ty.is_array && from.ty.scalar != to.ty.scalar;
-        if are_other_arrays || comparison(from.ty, to.ty).is_none() {
+        if comparison(from.ty, to.ty).is_none() {
             let message = format!("foreign key constraint \"{}\" cannot be implemented", key.name);
             return Err(Report::new(SqlState::DATATYPE_MISMATCH, message).with_detail(format!(
                 "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",

@@ -91,8 +91,6 @@ pub(in crate::table) async fn bind(
             refuse_partition_key(member, name, "alter")?;
             context.refuse_used_rows(member)?;
         }
-        let rows: Vec<Oid> = tables.iter().map(|table| row_type_oids(table.oid).0).collect();
-        Retyped { rows: &rows, field: name, to: ty }.refuse_users(&context)?;
         let tables = tables.iter().map(|table| table.oid).collect();
         conversions.push(Conversion { tables, column: name.clone(), ty, domain, collation, value });
     }
@@ -217,6 +215,10 @@ async fn convert(
     }
     let default = converted_default(&context, column, ty)?;
     refuse_views(session, &context, &table, column.attnum)?;
+    if conversion.tables.first() == Some(&oid) {
+        let rows: Vec<Oid> = conversion.tables.iter().map(|it| row_type_oids(*it).0).collect();
+        Retyped { rows: &rows, field: name, to: ty }.refuse_users(&context)?;
+    }
     if let Some(used) = server_uses(&context, &table, column.attnum).first() {
         let message = format!("cannot alter type of a column used by {used}");
         return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
