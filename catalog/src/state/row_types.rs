@@ -230,7 +230,9 @@ fn propagate(next: &mut Contents, mut waiting: Vec<Renewed>, adapted: fn(Renewed
 pub(crate) fn is_other_row_type(old: &View, new: &View) -> bool {
     let row = row_type_oids(old.oid).0;
     let is_endless = || old.types().any(|ty| ty.scalar.oid() == row || holds(ty.scalar, row));
-    (old.schema, &old.name, &old.columns) != (new.schema, &new.name, &new.columns) && !is_endless()
+    let is_alike = (old.schema, &old.name) == (new.schema, &new.name)
+        && (&old.columns, &old.collations) == (&new.columns, &new.collations);
+    !is_alike && !is_endless()
 }
 
 /// Whether values of a type have those of another in them.

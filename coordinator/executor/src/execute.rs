@@ -15,6 +15,7 @@ mod start;
 
 use std::sync::Arc;
 
+use catalog::state::changes::Change as CatalogChange;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid};
@@ -181,7 +182,9 @@ impl Running {
             }
             self.start.restore(session, Locks::Keep).await?;
             // The new snapshot may have rows in tables that the old binding does not know.
-            session.coordinator.await_prepared_changes().await;
+            let matters =
+                |all: &[CatalogChange]| all.iter().any(|it| self.prepared.may_read_by(it));
+            session.coordinator.await_prepared_changes(matters).await;
             if !session.sees(&self.prepared.view) {
                 self.bind_again(session)?;
                 if self.prepared.has_consequences {

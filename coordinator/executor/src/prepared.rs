@@ -10,6 +10,7 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use catalog::objects::Table;
+use catalog::state::changes::Change;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -351,6 +352,23 @@ impl Prepared {
     pub(crate) fn read_relations(&self) -> impl Iterator<Item = Oid> {
         let accesses = self.bound.accesses.relations.iter();
         accesses.filter(|access| access.kind != AccessKind::Insert).map(|access| access.relation)
+    }
+
+    /// Whether a schema change may lead it to other tables.
+    pub(crate) fn may_read_by(&self, change: &Change) -> bool {
+        let Accesses { relations, routines, .. } = &self.bound.accesses;
+        let is_used = |oid: Oid| relations.iter().any(|access| access.relation == oid);
+        let has_children = |oid: Oid| self.view.state().children(oid).next().is_some();
+        match change {
+            Change::CreateTable(table) | Change::AlterTable(table) => {
+                is_used(table.oid)
+                    || table.parents.iter().any(|parent| is_used(*parent))
+                    || !table.parents.is_empty() && self.read_relations().any(has_children)
+            }
+            Change::PutView(view) => is_used(view.oid),
+            Change::PutRoutine(routine) => routines.contains(&routine.oid),
+            _ => false,
+        }
     }
 
     /// Its text, to be kept.

@@ -500,17 +500,19 @@ impl Coordinator {
     /// its locks. One that has written rows releases them while its changes are only prepared.
     pub async fn await_committed_changes(&self) -> Result<(), Report> {
         self.catch_up().await?;
-        self.await_prepared_changes().await;
+        self.await_prepared_changes(|_| true).await;
         Ok(())
     }
 
-    /// The same for the changes that this coordinator has heard of. It calls nobody.
-    pub async fn await_prepared_changes(&self) {
+    /// The same for a change that `matters`, if this coordinator has heard of it. It calls nobody.
+    pub async fn await_prepared_changes(&self, matters: impl Fn(&[Change]) -> bool) {
         let prepared = || {
             let state = self.cache.current();
             state
                 .pending_changes()
-                .find(|(_, pending)| pending.prepared.is_some())
+                .find(|(_, pending)| {
+                    pending.prepared.as_ref().is_some_and(|it| matters(&it.changes))
+                })
                 .map(|(id, _)| id)
         };
         let mut versions = self.cache.subscribe();

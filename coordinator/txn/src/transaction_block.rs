@@ -223,6 +223,14 @@ impl TransactionBlock {
             .then(|| block.used_tables.get_or_insert_with(|| UsedTables::new(coordinator)))
     }
 
+    /// Whether a statement has read a table or a view under the block's snapshot.
+    pub fn has_read_tables(&self) -> bool {
+        self.0
+            .as_ref()
+            .and_then(|block| block.used_tables.as_ref())
+            .is_some_and(UsedTables::has_any)
+    }
+
     /// See [`UsedTables::note_overtaken`].
     pub fn note_overtaken(&mut self, coordinator: &Coordinator, table: Oid) {
         if let Some(block) = &mut self.0 {

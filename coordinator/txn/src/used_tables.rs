@@ -67,6 +67,10 @@ impl UsedTables {
         Ok(())
     }
 
+    pub(crate) fn has_any(&self) -> bool {
+        !self.used.is_empty()
+    }
+
     /// Notes that the transaction has written rows into a table that others have committed since
     /// its snapshot. It cannot read that table any more.
     pub(crate) fn note_overtaken(&mut self, state: &CatalogState, table: Oid) {

@@ -263,8 +263,9 @@ impl Comparison<'_> {
                     && report.message.starts_with("insert or update")
                     && !step.has("ddl")
             }
-            // Partita reads the strings of a constraint as the new type of their column.
-            "42883" => step.has("ddl") && step.sql.contains(" TYPE "),
+            // A type change drops and adds constraints. Partita keeps them, and reads their
+            // strings as the new type.
+            "2BP01" | "42883" => step.has("ddl") && step.sql.contains(" TYPE "),
             "0A000" | "40001" | "40P01" | "54000" | "55006" | "XX000" => true,
             _ => false,
         }

@@ -168,16 +168,14 @@ fn a_statement_by_key_notices_that_its_partition_was_split() {
                  insert into t2 table t1; delete from t1; \
                  alter table t attach partition t1 for values from (0) to (50)";
     let read = "select a from t where id = 70";
-    for first in [read, "select 1"] {
-        for second in [read, "update t set a = 0 where id = 70", "delete from t where id = 70"] {
-            other.execute_all(table).unwrap();
-            run(&mut reader, "begin isolation level repeatable read");
-            assert_eq!(number(&mut reader, first), 1);
-            other.execute_all(split).unwrap();
-            assert_eq!(code(&reader.execute(second)), "40001", "{first}; {second}");
-            run(&mut reader, "rollback");
-            run(&mut other, "drop table t");
-        }
+    for second in [read, "update t set a = 0 where id = 70", "delete from t where id = 70"] {
+        other.execute_all(table).unwrap();
+        run(&mut reader, "begin isolation level repeatable read");
+        assert_eq!(number(&mut reader, read), 1);
+        other.execute_all(split).unwrap();
+        assert_eq!(code(&reader.execute(second)), "40001", "{second}");
+        run(&mut reader, "rollback");
+        run(&mut other, "drop table t");
     }
 }
 

@@ -100,6 +100,7 @@ fn the_index_of_a_partitioned_table_is_valid_only_after_those_of_all_partitions(
     interrupted(tables, "INSERT INTO t VALUES (1)", build, |client| {
         let is_valid = "SELECT indisvalid FROM pg_index WHERE indexrelid = 'i'::regclass";
         assert_eq!(client.value(is_valid).unwrap().unwrap(), "f");
+        assert_eq!(outcome(client, "REINDEX INDEX i").unwrap_err(), "55000");
         run(client, build);
         assert_eq!(client.value(is_valid).unwrap().unwrap(), "t");
         for twice in ["INSERT INTO p VALUES (1), (1)", "INSERT INTO p VALUES (2), (2)"] {

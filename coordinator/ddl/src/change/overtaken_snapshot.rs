@@ -18,7 +18,17 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::index::transactional_build::RowBatches;
 
 /// Compares a locked table with what the transaction's snapshot shows of it, before it is copied.
-pub(crate) async fn note(session: &mut SessionState, table: &Table) -> Result<(), Report> {
+///
+/// That takes two scans, so a transaction that has read nothing yet is spared them if the change
+/// is all of it, or `computes` values: PostgreSQL then shows it the newest rows too.
+pub(crate) async fn note(
+    session: &mut SessionState,
+    table: &Table,
+    computes: bool,
+) -> Result<(), Report> {
+    if !session.transaction.has_read_tables() && (computes || !session.transaction.is_explicit()) {
+        return Ok(());
+    }
     let is_own = session.schema_changes.as_ref().is_some_and(|changes| changes.has_made(table));
     let snapshot = session.transaction.work().and_then(|work| work.kept_snapshot());
     let Some(snapshot) = snapshot.filter(|_| !is_own) else { return Ok(()) };

@@ -80,7 +80,7 @@ pub(crate) fn require_valid(index: &Index) -> Result<(), Report> {
     }
     let message = format!("index \"{}\" is not valid", index.name);
     Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-        .with_hint("Drop the index, or build it again with REINDEX."))
+        .with_hint("Drop the index, and create it again."))
 }
 
 async fn build_into(

@@ -147,6 +147,10 @@ fn of_index(
         ));
     };
     must_maintain(state, session.role(), index.table, "index", &bare)?;
+    // Some partitions may lack their part of it.
+    if state.table_ref(index.table).is_some_and(Table::is_declaratively_partitioned) {
+        super::build::require_valid(&index)?;
+    }
     let parts = state
         .table(index.table)
         .map(|table| partition_indexes::parts(context, &table, &index))

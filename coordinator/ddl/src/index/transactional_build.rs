@@ -115,7 +115,7 @@ pub(super) async fn write_again(
     table: &Arc<Table>,
     index: &Index,
 ) -> Result<(), Report> {
-    overtaken_snapshot::note(session, table).await?;
+    overtaken_snapshot::note(session, table, false).await?;
     let mut target = TargetTable::new(state, table, &session.expression_settings())?;
     // No row changes, so the stream gets nothing, and publications have nothing to forbid.
     target.captured = None;

@@ -87,7 +87,8 @@ pub(crate) async fn rewrite_into(
     let state = session.state();
     let rewrite = plan(&state, &old)?;
     if rewrite.source.is_none() {
-        overtaken_snapshot::note(session, &old).await?;
+        let computes = !rewrite.values.is_empty() || !rewrite.fresh.is_empty();
+        overtaken_snapshot::note(session, &old, computes).await?;
     }
     let hidden = hidden(session, &state, &old, &rewrite, layout).await?;
     let mut changes = vec![Change::CreateTable(while_filled(&old, &hidden.table, &rewrite))];

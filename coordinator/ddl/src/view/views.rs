@@ -3,6 +3,7 @@
 use catalog::objects::{View, ViewQuery};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
+use common::collations::Collation;
 use common::error::{Report, SqlError};
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -72,6 +73,7 @@ pub(crate) async fn create(
                     ));
                 };
                 check_replacement(&old, &columns)?;
+                check_collations(&context, &old, &collations)?;
                 refuse_recursion(&context.state, &old, &query)?;
                 oid
             }
@@ -240,6 +242,23 @@ fn columns(
         columns.push(OutputColumn { name, ..column.clone() });
     }
     Ok(columns)
+}
+
+/// A view keeps the collations of its columns while a table stores its rows, perhaps in a key.
+fn check_collations(
+    context: &DdlContext,
+    old: &View,
+    new: &[Option<Collation>],
+) -> Result<(), Report> {
+    let differs = |at: &usize| old.collation_of(*at) != new.get(*at).copied().flatten();
+    let Some(at) = (0..old.columns.len()).find(differs) else { return Ok(()) };
+    let row = context.state.user_types().of_relation(old.oid);
+    let Some((table, column)) = row.and_then(|row| context.first_column_of(row)) else {
+        return Ok(());
+    };
+    let message = format!("cannot change collation of view column \"{}\"", old.columns[at].0);
+    Err(Report::new(SqlState::INVALID_TABLE_DEFINITION, message)
+        .with_detail(format!("Column \"{table}.{column}\" uses the row type of the view.")))
 }
 
 /// A view keeps the columns that it has: others may read them.

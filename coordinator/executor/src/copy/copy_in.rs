@@ -16,7 +16,6 @@ use functions::domains::Guard;
 use functions::evaluation::call_order::RowCalls;
 use functions::routines::has_call;
 use futures::future::BoxFuture;
-use rpc::locks::LockMode;
 use schema::privileges::{check_expression, refused_in_tables};
 use schema::target_table::{TargetTable, check_domain, guard};
 use syntax::ast;
@@ -136,7 +135,7 @@ struct RowDecoder {
 }
 
 /// Checks the statement and makes ready for the data. The data cannot be read twice, so the table
-/// is locked first, and keeps its definition until the last row.
+/// is locked before its definition is read.
 pub async fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Report> {
     let CopyRows::Table { name, columns } = &copy.rows else {
         return Err(Report::new(SqlState::SYNTAX_ERROR, "COPY query must not be used with FROM"));
@@ -146,7 +145,7 @@ pub async fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Re
     let mut locked = CopyTable::find(session, name, columns, true)?.relation.oid;
     let ends_block = session.open_block(true);
     for _ in 0..ATTEMPTS_MAX {
-        lock_table::lock_where_live(session, locked, LockMode::RowExclusive).await?;
+        lock_table::lock_for_writing(session, locked).await?;
         let table = CopyTable::find(session, name, columns, true)?;
         if std::mem::replace(&mut locked, table.relation.oid) == locked {
             let copy = compile(&mut *AsOwner::in_job(session, locked)?, copy, table)?;

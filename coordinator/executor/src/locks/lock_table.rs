@@ -180,6 +180,28 @@ pub async fn lock_where_live(
     lock_following(session, table, wanted, CatalogState::is_live).await
 }
 
+/// Keeps stronger locks from a table that the block is going to write. They begin at the first
+/// owner, so the others are asked only if there is one to wait for.
+pub(crate) async fn lock_for_writing(session: &mut SessionState, table: Oid) -> Result<(), Report> {
+    let (mode, wait) = (LockMode::RowExclusive, session.lock_wait().with_limit(WaitLimit::No));
+    let (state, storages) = storages_of(session, table, mode);
+    for storage in storages {
+        let first = owners(&state, [storage]).into_iter().find(|group| state.is_live(*group));
+        let Some(group) = first else { continue };
+        let wanted = LockRequest { mode, stops_readers: false, wait };
+        match ask(session, group, state.version(), storage, wanted).await {
+            Err(error)
+                if error.sqlstate == SqlState::LOCK_NOT_AVAILABLE
+                    || stale_map::is_stale(&error) =>
+            {
+                return lock_where_live(session, table, mode).await;
+            }
+            locked => locked?,
+        }
+    }
+    Ok(())
+}
+
 /// Locks a table's key spaces at those owners that `is_asked` names, until they stay the same.
 async fn lock_following(
     session: &mut SessionState,

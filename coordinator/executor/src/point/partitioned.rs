@@ -11,7 +11,7 @@ use std::sync::Arc;
 use batch::row_expression::RowExpression;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::{Oid, Timestamp};
+use common::ids::Oid;
 use compiler::bound::{Bound, BoundReturning, BoundStatement};
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::split_conjunction;
@@ -98,10 +98,6 @@ impl PointInPartition {
             };
         }
         let Some(partition) = self.division.find(&row)? else { return Ok(None) };
-        if session.held_snapshot().is_some_and(|it| has_newer_bounds(prepared, partition, it.at()))
-        {
-            return Ok(None);
-        }
         let Some(plan) = self.of_partition(session, prepared, partition)? else { return Ok(None) };
         Box::pin(plan.execute(session, prepared, parameters)).await
     }
@@ -139,15 +135,6 @@ impl PointInPartition {
         self.plans.lock().insert(partition, plan.clone());
         Ok(plan)
     }
-}
-
-/// Whether a table above a partition has changed since a snapshot, which may then have the row in
-/// another partition. The general path refuses such a snapshot.
-fn has_newer_bounds(prepared: &Prepared, partition: Oid, snapshot: Timestamp) -> bool {
-    let state = prepared.view.state();
-    let parent = |table: Oid| state.table_ref(*state.table_ref(table)?.parents.first()?);
-    let mut ancestors = std::iter::successors(parent(partition), |table| parent(table.oid));
-    ancestors.any(|it| state.partition_map(it.storage).is_some_and(|map| snapshot < map.raised_at))
 }
 
 fn returning(statement: &BoundStatement) -> Option<&BoundReturning> {
