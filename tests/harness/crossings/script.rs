@@ -15,9 +15,23 @@ use crate::differential::random::Random;
 /// The names of the sessions.
 const SESSIONS: [&str; 3] = ["a", "b", "c"];
 /// The marks, besides those of the form `no:CHECK`.
-const MARKS: [&str; 13] = [
-    "adds", "ddl", "draws", "dump", "guarded", "locks", "notifies", "ordered", "own", "reads",
-    "removes", "rewrites", "true",
+const MARKS: [&str; 16] = [
+    "adds",
+    "ddl",
+    "draws",
+    "dump",
+    "guarded",
+    "locks",
+    "notifies",
+    "ordered",
+    "orders",
+    "unvalidated",
+    "commits",
+    "own",
+    "reads",
+    "removes",
+    "rewrites",
+    "true",
 ];
 
 /// One statement of one session.

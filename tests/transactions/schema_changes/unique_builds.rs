@@ -42,11 +42,11 @@ fn a_write_of_a_duplicate_leaves_the_entry_of_the_other_row() {
                     _ = outcome(writer, &format!("{write} WHERE id = 15; COMMIT"));
                     building.join().unwrap()
                 });
-                if built.is_ok() {
+                if let Err(code) = built {
+                    assert_eq!(code, "23505", "{layout}: {write}");
+                } else {
                     let faults = writer.execute("SELECT * FROM partita.verify_index('i')").unwrap();
                     assert!(faults.rows.is_empty(), "{layout}: {write}: {faults:?}");
-                } else {
-                    assert_eq!(built.unwrap_err(), "23505", "{layout}: {write}");
                 }
                 run(early, "DROP TABLE t");
             }
