@@ -309,7 +309,9 @@ impl<'a> Proposed<'a> {
         }
         // Triggers that leave the first key as it is are expected to leave the others.
         let mut keys = if expected.as_ref() == Some(&key) { self.expected_keys() } else { vec![] };
-        let is_outdated = unsent.is_changed(&member.target, &key)?;
+        // An earlier update may have taken the row to another key, or brought one here.
+        let is_outdated = unsent.is_changed(&member.target, &key)?
+            || self.update.is_some() && touched.contains(&(member.target.table.oid, key.clone()));
         if is_outdated {
             unsent.send(session).await?;
             self.inserted.remove(&key);
