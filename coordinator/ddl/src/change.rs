@@ -10,6 +10,7 @@ pub(crate) mod ids;
 pub(crate) mod object_locks;
 pub(crate) mod overtaken_snapshot;
 pub(crate) mod proposal;
+pub(crate) mod row_batches;
 pub(crate) mod table_locks;
 pub(crate) mod temporary_schema;
 pub(crate) mod transaction;

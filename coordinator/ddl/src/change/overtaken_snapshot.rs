@@ -15,7 +15,7 @@ use schema::target_table::TargetTable;
 use txn::transaction::is_stale;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::index::transactional_build::RowBatches;
+use crate::change::row_batches::RowBatches;
 
 /// Compares a locked table with what the transaction's snapshot shows of it, before it is copied.
 ///

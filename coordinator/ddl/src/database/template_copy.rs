@@ -24,8 +24,8 @@ use schema::target_table::TargetTable;
 use schema::write_set::WriteSet;
 
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
+use crate::change::row_batches::RowBatches;
 use crate::expression::index_expression::bound_again;
-use crate::index::transactional_build::RowBatches;
 
 /// Makes a database that has all that another one has; its number, if it is 0, is given here. The
 /// session is in a block.

@@ -36,9 +36,10 @@ use txn::transaction::{Committed, Transaction};
 use crate::change::proposal::{
     ATTEMPTS_MAX, propose, propose_now, too_many_attempts, with_next_epochs,
 };
+use crate::change::row_batches::RowBatches;
 use crate::index::graphs;
 use crate::index::progress::{self, Progress};
-use crate::index::transactional_build::{self, RowBatches};
+use crate::index::transactional_build;
 use txn::maintenance::owners;
 
 /// How long the owners of an asynchronous index are asked to wait at a time.

@@ -262,10 +262,7 @@ async fn change(
         DomainChange::Rename(_) => {}
         DomainChange::SetNotNull(is_not_null) => {
             if *is_not_null {
-                // IS NOT NULL would look at the fields of a composite value.
-                let nulls = Expr::call("num_nulls", [Expr::column([VALUE])]);
-                check_rows(session, context, ty, nulls.by_built_in("=", Expr::number(0)), None)
-                    .await?;
+                check_rows(session, context, ty, has_value(), None).await?;
             }
             domain.not_null = *is_not_null;
         }
@@ -320,6 +317,11 @@ async fn change(
         }
     }
     Ok(())
+}
+
+/// The condition of NOT NULL. IS NOT NULL would look at the fields of a composite value.
+fn has_value() -> Expr {
+    Expr::call("num_nulls", [Expr::column([VALUE])]).by_built_in("=", Expr::number(0))
 }
 
 /// Checks that the values in columns of the domain, and of domains made over it, fulfil a

@@ -41,10 +41,7 @@ pub(crate) async fn create(
         let context = DdlContext::of(session);
         let outputs = columns(session, prepared, create)?;
         let columns: Vec<_> = outputs.iter().map(|it| (it.name.clone(), it.ty)).collect();
-        let mut collations: Vec<_> = outputs.iter().map(|it| it.collation).collect();
-        if collations.iter().all(Option::is_none) || !context.state.is_upgraded() {
-            collations.clear();
-        }
+        let collations = recorded_collations(&context, &outputs);
         let query = stored_query(session, &context, &create.query)?;
         // A view of something temporary is temporary too.
         let reads_temporary =
@@ -60,10 +57,8 @@ pub(crate) async fn create(
         let oid = match existing {
             None => Ids::take(session, 1).await?.oid()?,
             Some(_) if !create.or_replace => {
-                return Err(Report::new(
-                    SqlState::DUPLICATE_TABLE,
-                    format!("relation \"{name}\" already exists"),
-                ));
+                let message = format!("relation \"{name}\" already exists");
+                return Err(Report::new(SqlState::DUPLICATE_TABLE, message));
             }
             Some(oid) => {
                 let Some(old) = context.state.view(oid) else {
@@ -242,6 +237,12 @@ fn columns(
         columns.push(OutputColumn { name, ..column.clone() });
     }
     Ok(columns)
+}
+
+/// See [`View::collations`].
+fn recorded_collations(context: &DdlContext, columns: &[OutputColumn]) -> Vec<Option<Collation>> {
+    let has_any = context.state.is_upgraded() && columns.iter().any(|it| it.collation.is_some());
+    columns.iter().filter(|_| has_any).map(|column| column.collation).collect()
 }
 
 /// A view keeps the collations of its columns while a table stores its rows, perhaps in a key.
