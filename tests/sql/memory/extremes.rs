@@ -156,8 +156,13 @@ fn huge_and_deep_statements_are_answered_or_refused() {
                 continue;
             }
             let sql = client.value(&format!("SELECT {text}")).unwrap().unwrap();
-            // Only a statement that may run into the timeout has one.
-            let timeout = if expected.contains("57014") { 1_000 } else { 0 };
+            // Only a statement that may run into the timeout has one. One that must gets a short
+            // one, because a fast machine would reach another limit first.
+            let timeout = match expected.as_str() {
+                "57014" => 400,
+                others if others.contains("57014") => 1_000,
+                _ => 0,
+            };
             client.execute(&format!("SET statement_timeout = {timeout}")).unwrap();
             let found = outcome(client, &sql, &text);
             assert!(expected.split(' ').any(|code| code == found), "{text}: {found}");
