@@ -12,12 +12,12 @@ use std::time::Duration;
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
 use postgres_protocol::message::backend::{
-    DataRowBody, ErrorFields, Message, NotificationResponseBody,
+    DataRowBody, ErrorFields, Header, Message, NotificationResponseBody, READY_FOR_QUERY_TAG,
 };
 use postgres_protocol::message::frontend;
 
 /// How long one statement may take.
-const STATEMENT_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const STATEMENT_LIMIT: Duration = Duration::from_secs(30);
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const USER: &str = "postgres";
 
@@ -258,21 +258,44 @@ impl Client {
 
     /// Sends a text of several statements and gives the answer to each.
     pub fn execute_all(&mut self, sql: &str) -> Result<Vec<Answer>, ClientError> {
-        let mut message = BytesMut::new();
-        frontend::query(sql, &mut message)?;
-        self.stream.write_all(&message)?;
+        self.begin(sql, None)?;
         self.answers()
     }
 
     /// Runs a COPY FROM STDIN with these rows.
     pub fn copy_in(&mut self, sql: &str, rows: &str) -> Result<Answer, ClientError> {
+        self.begin(sql, Some(rows))?;
+        Ok(self.answers()?.pop().unwrap_or_default())
+    }
+
+    /// Sends a text, with the rows of its COPY FROM STDIN, and does not wait for the answer.
+    pub(crate) fn begin(&mut self, sql: &str, rows: Option<&str>) -> std::io::Result<()> {
         let mut messages = BytesMut::new();
         frontend::query(sql, &mut messages)?;
-        // A server that has refused the statement ignores the rows.
-        frontend::CopyData::new(rows.as_bytes())?.write(&mut messages);
-        frontend::copy_done(&mut messages);
-        self.stream.write_all(&messages)?;
-        Ok(self.answers()?.pop().unwrap_or_default())
+        if let Some(rows) = rows {
+            // A server that has refused the statement ignores the rows.
+            frontend::CopyData::new(rows.as_bytes())?.write(&mut messages);
+            frontend::copy_done(&mut messages);
+        }
+        self.stream.write_all(&messages)
+    }
+
+    /// The answer to the last statement of the text that has begun, unless the server stays silent
+    /// for `patience` before the text has ended.
+    pub(crate) fn answer_within(
+        &mut self,
+        patience: Duration,
+    ) -> Option<Result<Answer, ClientError>> {
+        self.set_limit(patience.max(Duration::from_micros(1)));
+        while !has_ready_for_query(&self.received) {
+            match self.receive() {
+                Ok(()) => {}
+                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => return None,
+                // What has arrived may say why the connection has ended.
+                Err(_) => break,
+            }
+        }
+        Some(self.answers().map(|mut answers| answers.pop().unwrap_or_default()))
     }
 
     /// The one value of an answer of one row and one column.
@@ -371,23 +394,39 @@ impl Client {
 
     /// The next message.
     pub(crate) fn message(&mut self) -> std::io::Result<Message> {
-        const CHUNK: usize = 8 << 10;
         loop {
             if let Some(message) = Message::parse(&mut self.received)? {
                 return Ok(message);
             }
-            let mut chunk = [0; CHUNK];
-            let length = match self.stream.read(&mut chunk) {
-                // The kernel does not restart the read of a socket that has a timeout.
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
-                length => length?,
-            };
-            if length == 0 {
-                return Err(std::io::ErrorKind::UnexpectedEof.into());
-            }
-            self.received.extend_from_slice(&chunk[..length]);
+            self.receive()?;
         }
     }
+
+    fn receive(&mut self) -> std::io::Result<()> {
+        const CHUNK: usize = 8 << 10;
+        let mut chunk = [0; CHUNK];
+        match self.stream.read(&mut chunk) {
+            Ok(0) => return Err(std::io::ErrorKind::UnexpectedEof.into()),
+            Ok(length) => self.received.extend_from_slice(&chunk[..length]),
+            // The kernel does not restart the read of a socket that has a timeout.
+            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+}
+
+/// Whether a whole ReadyForQuery is among these messages.
+fn has_ready_for_query(mut messages: &[u8]) -> bool {
+    while let Ok(Some(header)) = Header::parse(messages) {
+        let length = usize::try_from(header.len()).unwrap();
+        let Some(rest) = messages.get(1 + length..) else { break };
+        if header.tag() == READY_FOR_QUERY_TAG {
+            return true;
+        }
+        messages = rest;
+    }
+    false
 }
 
 impl Drop for Client {

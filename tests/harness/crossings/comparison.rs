@@ -128,7 +128,7 @@ impl Comparison<'_> {
     fn with_sessions(&self, repeat: impl FnOnce(&mut Sessions) -> Verdict) -> Verdict {
         let mut sessions = Sessions::connect(self.reference, self.steps).unwrap();
         let verdict = repeat(&mut sessions);
-        sessions.clean_up().unwrap();
+        sessions.clean_up(self.reference).unwrap();
         verdict
     }
 

@@ -112,7 +112,7 @@ impl Drawing<'_> {
     fn expand(&mut self, mut text: &str) -> String {
         let mut expanded = String::new();
         while let Some((before, rest)) = text.split_once('{') {
-            let inner = split_outside_braces(rest, '}')[0];
+            let inner = before_outside_braces(rest, '}');
             assert!(inner.len() < rest.len(), "a brace is not closed: {text}");
             expanded += before;
             expanded += &self.braces(inner);
@@ -122,7 +122,7 @@ impl Drawing<'_> {
     }
 
     fn braces(&mut self, inner: &str) -> String {
-        let choices = split_outside_braces(inner, '|');
+        let choices: Vec<&str> = split_outside_braces(inner, '|').collect();
         if choices.len() > 1 {
             let choice = self.random.word(&choices);
             return self.expand(choice);
@@ -131,7 +131,7 @@ impl Drawing<'_> {
             let times = least + self.random.below(most - least + 1);
             return (0..times).map(|_| self.expand(text)).collect();
         }
-        let written = split_outside_braces(inner, '=')[0];
+        let written = before_outside_braces(inner, '=');
         let name = self.expand(written);
         if let Some(text) = inner[written.len()..].strip_prefix('=') {
             let value = self.expand(text);
@@ -195,14 +195,18 @@ fn repetition(inner: &str) -> Option<(usize, usize, &str)> {
     Some((least.parse().ok()?, most.parse().ok()?, text))
 }
 
-fn split_outside_braces(text: &str, separator: char) -> Vec<&str> {
+fn before_outside_braces(text: &str, separator: char) -> &str {
+    split_outside_braces(text, separator).next().unwrap_or(text)
+}
+
+fn split_outside_braces(text: &str, separator: char) -> impl Iterator<Item = &str> {
     let mut depth = 0;
-    let is_separator = |character: char| {
+    let is_separator = move |character: char| {
         let found = depth == 0 && character == separator;
         depth += i32::from(character == '{') - i32::from(character == '}');
         found
     };
-    text.split(is_separator).collect()
+    text.split(is_separator)
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! The servers on which scenarios run. One server takes many scenarios, each in an empty schema.
 
+use std::cell::RefCell;
+
 use tempfile::TempDir;
 
-use crate::client::{Address, Client};
+use crate::client::{Address, Client, ClientError, STATEMENT_LIMIT};
 use crate::nodes::Nodes;
 use crate::partita::Partita;
 use crate::postgres::Postgres;
@@ -11,6 +13,9 @@ use crate::postgres::Postgres;
 pub(super) const EMPTY_SCHEMA: &str = "DROP SCHEMA postgres CASCADE; CREATE SCHEMA postgres";
 const PREPARATION: &str =
     "CREATE EXTENSION citext; CREATE EXTENSION btree_gist; CREATE SCHEMA postgres";
+
+/// A backend of PostgreSQL serves this many scenarios. Its caches only grow, and then slow it down.
+const USES_MAX: usize = 50;
 
 /// A kind of server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,10 +46,18 @@ enum Processes {
     Nodes(Nodes),
 }
 
+/// A connection, and the number of scenarios that it has served.
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) client: Client,
+    uses: usize,
+}
+
 /// A running server. Dropping it ends it.
 #[derive(Debug)]
 pub(super) struct Server {
     pub(super) target: Target,
+    idle: RefCell<Vec<Connection>>,
     processes: Processes,
     _directory: TempDir,
 }
@@ -57,7 +70,7 @@ impl Server {
             Target::Process => Processes::Process(Partita::start(directory.path(), 3).unwrap()),
             Target::Nodes => Processes::Nodes(Nodes::new(directory.path()).grown_to(3)),
         };
-        let server = Self { target, processes, _directory: directory };
+        let server = Self { target, idle: RefCell::default(), processes, _directory: directory };
         Client::connect(server.address(0)).unwrap().execute(PREPARATION).unwrap();
         server
     }
@@ -68,6 +81,26 @@ impl Server {
             Processes::Postgresql(postgres) => postgres.address(),
             Processes::Process(partita) => partita.address(),
             Processes::Nodes(nodes) => nodes.address(session % 3),
+        }
+    }
+
+    /// A connection in the state of a new one.
+    pub(super) fn connect(&self, session: usize) -> Result<Connection, ClientError> {
+        match self.idle.borrow_mut().pop() {
+            Some(connection) => Ok(connection),
+            None => Ok(Connection { client: Client::connect(self.address(session))?, uses: 0 }),
+        }
+    }
+
+    /// Keeps a connection to PostgreSQL, where a new one costs more than the steps of a scenario.
+    /// Partita's connections end, because that is under test too.
+    pub(super) fn take_back(&self, Connection { mut client, uses }: Connection) {
+        client.set_limit(STATEMENT_LIMIT);
+        if self.target == Target::Postgresql
+            && uses < USES_MAX
+            && client.execute("DISCARD ALL").is_ok()
+        {
+            self.idle.borrow_mut().push(Connection { client, uses: uses + 1 });
         }
     }
 

@@ -1,6 +1,5 @@
 //! The connections of one scenario. A statement begins, and then ends or is seen to wait.
 
-use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use common::clock::{Clock, SystemClock};
@@ -8,7 +7,7 @@ use common::clock::{Clock, SystemClock};
 use super::Failure;
 use super::catalog_checks::{CatalogChecks, Contents};
 use super::script::Step;
-use super::servers::{EMPTY_SCHEMA, Server, Target};
+use super::servers::{Connection, EMPTY_SCHEMA, Server, Target};
 use crate::client::{Address, Answer, Client, ClientError, Report};
 use crate::partita_clauses::without_partita_clauses;
 
@@ -35,36 +34,32 @@ pub(super) enum Progress {
     Slow,
 }
 
-/// A connection, whose statements run on a thread of its own.
+/// A connection, and whether it has a statement that has not ended.
 struct Session {
-    send: Sender<String>,
-    receive: Receiver<(Outcome, char)>,
+    connection: Connection,
     address: Address,
-    key: (i32, i32),
-    status: char,
     is_running: bool,
 }
 
 impl Session {
-    fn connect(address: &Address, is_alone: bool) -> Result<Self, ClientError> {
-        let mut client = Client::connect(address)?;
+    fn connect(server: &Server, at: usize, is_alone: bool) -> Result<Self, ClientError> {
+        let mut connection = server.connect(at)?;
         if !is_alone {
-            client.execute("SET deadlock_timeout = '50ms'")?;
+            connection.client.execute("SET deadlock_timeout = '50ms'")?;
         }
-        client.set_limit(STEP_LIMIT * 6);
-        let key = client.backend_key();
-        let (send, statements) = channel::<String>();
-        let (outcomes, receive) = channel();
-        std::thread::spawn(move || {
-            for sql in statements {
-                _ = outcomes.send((execute(&mut client, &sql), client.transaction_status()));
-            }
-        });
-        Ok(Self { send, receive, address: address.clone(), key, status: 'I', is_running: false })
+        Ok(Self { connection, address: server.address(at).clone(), is_running: false })
+    }
+
+    fn key(&self) -> (i32, i32) {
+        self.connection.client.backend_key()
+    }
+
+    fn status(&self) -> char {
+        self.connection.client.transaction_status()
     }
 
     fn may_hold_locks(&self) -> bool {
-        self.is_running || self.status != 'I'
+        self.is_running || self.status() != 'I'
     }
 }
 
@@ -72,7 +67,7 @@ impl Session {
 pub(super) struct Sessions {
     pub(super) target: Target,
     all: Vec<Session>,
-    watcher: Option<Client>,
+    watcher: Option<Connection>,
     /// Receives the scenario's notifications, if it sends any.
     listener: Option<Client>,
 }
@@ -86,8 +81,8 @@ impl Sessions {
             client.execute("LISTEN news").map(|_| client)
         });
         let refused = |error: ClientError| Failure::new("no connection", error.to_string());
-        let all = (0..count).map(|at| Session::connect(server.address(at), count == 1));
-        let watcher = (count > 1).then(|| Client::connect(server.address(0)));
+        let all = (0..count).map(|at| Session::connect(server, at, count == 1));
+        let watcher = (count > 1).then(|| server.connect(0));
         Ok(Self {
             target: server.target,
             all: all.collect::<Result<_, _>>().map_err(refused)?,
@@ -102,7 +97,7 @@ impl Sessions {
 
     /// `I`, `T` or `E`: outside a block, in one, or in a failed one.
     pub(super) fn status(&self, session: usize) -> char {
-        self.all[session].status
+        self.all[session].status()
     }
 
     /// Whether a session has anything to wait for.
@@ -118,17 +113,24 @@ impl Sessions {
             Target::Process | Target::Nodes => step.sql.clone(),
         };
         let session = &mut self.all[step.session];
-        session.send.send(sql).unwrap();
+        let client = &mut session.connection.client;
+        // A lost connection shows when the answer is read.
+        _ = match sql.split_once(COPY_ROW) {
+            Some((copy, rows)) => client.begin(copy, Some(&(rows.replace(COPY_ROW, "\n") + "\n"))),
+            None => client.begin(&sql, None),
+        };
         session.is_running = true;
     }
 
     /// The outcome of a session's statement, if it ends within the limit.
     pub(super) fn end_within(&mut self, session: usize, limit: Duration) -> Option<Outcome> {
         let session = &mut self.all[session];
-        let (outcome, status) = session.receive.recv_timeout(limit).ok()?;
-        session.status = status;
+        let answer = session.connection.client.answer_within(limit)?;
         session.is_running = false;
-        Some(outcome)
+        Some(answer.map_err(|error| match error {
+            ClientError::Server(report) => report,
+            ClientError::Connection(error) => lost(&error.to_string()),
+        }))
     }
 
     /// Waits until a session's statement has ended or is blocked, at most for `patience`.
@@ -179,17 +181,17 @@ impl Sessions {
     }
 
     pub(super) fn cancel(&self, session: usize) {
-        _ = Client::cancel(&self.all[session].address, self.all[session].key);
+        _ = Client::cancel(&self.all[session].address, self.all[session].key());
     }
 
     /// The type of the lock that a session of PostgreSQL waits for.
     pub(super) fn awaited_lock(&mut self, session: usize) -> String {
-        let pid = self.all[session].key.0;
+        let pid = self.all[session].key().0;
         self.ask(&format!("SELECT max(locktype) FROM pg_locks WHERE pid = {pid} AND NOT granted"))
     }
 
     /// Ends all transactions, and drops what the scenario has created.
-    pub(super) fn clean_up(mut self) -> Result<(), Failure> {
+    pub(super) fn clean_up(mut self, server: &Server) -> Result<(), Failure> {
         // Idle sessions come first, because the others wait for them.
         let mut order: Vec<usize> = (0..self.count()).collect();
         order.sort_by_key(|session| self.all[*session].is_running);
@@ -205,34 +207,26 @@ impl Sessions {
             }
         }
         let dropped = self.query("DISCARD ALL").and_then(|_| self.query(EMPTY_SCHEMA));
-        dropped.map(|_| ()).map_err(|report| {
+        dropped.map_err(|report| {
             Failure::new(format!("the schema cannot be dropped: {}", report.code), report.message)
-        })
+        })?;
+        let connections = self.all.into_iter().map(|session| session.connection);
+        connections.chain(self.watcher).for_each(|connection| server.take_back(connection));
+        Ok(())
     }
 
     /// A lock may outlive its transaction by a moment, so only a blocker that is known to have a
     /// transaction counts.
     fn is_blocked(&mut self, session: usize) -> bool {
-        let blockers = self.ask(&format!("SELECT pg_blocking_pids({})", self.all[session].key.0));
+        let blockers = self.ask(&format!("SELECT pg_blocking_pids({})", self.all[session].key().0));
         let mut pids = blockers.split(['{', ',', '}']).filter_map(|pid| pid.parse::<i32>().ok());
-        pids.any(|pid| self.all.iter().any(|other| other.key.0 == pid && other.may_hold_locks()))
+        pids.any(|pid| self.all.iter().any(|other| other.key().0 == pid && other.may_hold_locks()))
     }
 
     fn ask(&mut self, sql: &str) -> String {
-        let value = self.watcher.as_mut().and_then(|watcher| watcher.value(sql).ok());
+        let value = self.watcher.as_mut().and_then(|watcher| watcher.client.value(sql).ok());
         value.flatten().unwrap_or_default()
     }
-}
-
-fn execute(client: &mut Client, sql: &str) -> Outcome {
-    let answer = match sql.split_once(COPY_ROW) {
-        Some((copy, rows)) => client.copy_in(copy, &(rows.replace(COPY_ROW, "\n") + "\n")),
-        None => client.execute(sql),
-    };
-    answer.map_err(|error| match error {
-        ClientError::Server(report) => report,
-        ClientError::Connection(error) => lost(&error.to_string()),
-    })
 }
 
 fn lost(message: &str) -> Box<Report> {

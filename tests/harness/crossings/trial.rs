@@ -60,7 +60,7 @@ impl Trials {
                 Err(failure) => trial.failure = Some(failure),
             }
             trial.history = history;
-            sessions.clean_up()
+            sessions.clean_up(&self.subject)
         });
         if let Err(failure) = cleaned {
             let failure = trial.failure.get_or_insert(failure);
