@@ -111,7 +111,11 @@ impl Comparison<'_> {
             if event.wait != Wait::Blocked || releases.count() > 1 || waits.len() == WAITS_MAX {
                 end = end.min(event.begun);
             }
-            if waits.last().is_some_and(|last| *last >= event.begun) {
+            // A write that finds no row takes no table lock, so a block may wait at a later one.
+            let holds_table = |it: &&Step| it.has("ddl") || it.sql.starts_with("LOCK TABLE");
+            let waits_later = event.step.sql.starts_with("DO")
+                && open_steps(&events[..event.begun], &event.step).iter().any(holds_table);
+            if waits_later || waits.last().is_some_and(|last| *last >= event.begun) {
                 end = end.min(event.begun);
             }
             waits.push(at);
@@ -203,6 +207,9 @@ impl Comparison<'_> {
         let event = &self.history.events[at];
         let is_row_error =
             |report: &Report| ROW_ERRORS.iter().any(|it| report.code.starts_with(it));
+        let is_mistyped = |report: &Report| {
+            matches!(report.code.as_str(), "42804" | "42883") || is_row_error(report)
+        };
         let is_ordered = event.step.has("ordered") || self.history.has("orders");
         let class = match (expected, &event.outcome) {
             (Ok(one), Ok(other)) if one.tag != other.tag => "another count".to_owned(),
@@ -215,6 +222,16 @@ impl Comparison<'_> {
             }
             // The servers look at different moments whether a table is in use.
             (Err(_), Err(other)) if other.code == "55006" => return Verdict::Equal,
+            // A type change may break several constraints, which the servers visit in other orders.
+            (Err(one), Err(other))
+                if event.step.changes_type() && is_mistyped(one) && is_mistyped(other) =>
+            {
+                return Verdict::Equal;
+            }
+            // PostgreSQL looks for the arbiter only when it plans the statement.
+            (Err(one), Err(other)) if one.code == "428C9" && other.code == "42P10" => {
+                return Verdict::Equal;
+            }
             (Err(one), Err(other)) if is_row_error(one) && is_row_error(other) => {
                 return Verdict::Equal;
             }
@@ -252,6 +269,14 @@ impl Comparison<'_> {
             }
             // PL/pgSQL has kept a plan from before the type of a trigger's column changed.
             "42804" => report.message.contains("does not match that when preparing the plan"),
+            // A bound is a constant of the key's domain, and Partita's is one of the base type.
+            "23514" => step.sql.contains("FOR VALUES") && report.message.contains("for domain"),
+            // Any table may reference one that is not logged, because Partita logs them all.
+            "42P16" => report.message.contains("to unlogged"),
+            // Partita takes this, as PostgreSQL 18 does.
+            "42809" => report.message.starts_with("cannot add NOT VALID foreign key"),
+            // A label that is stored in a row is rolled back together with that row.
+            "55P04" => true,
             // A type change adds a child's constraint again, beside one that is NOT VALID.
             "42P17" => report.message.contains("conflicts with NOT VALID"),
             // Each second update of a row in a transaction checks its unchanged reference.
@@ -265,7 +290,9 @@ impl Comparison<'_> {
             }
             // A type change drops and adds constraints. Partita keeps them, and reads their
             // strings as the new type.
-            "2BP01" | "42883" => step.has("ddl") && step.sql.contains(" TYPE "),
+            "2BP01" | "42883" if step.changes_type() => true,
+            // A foreign key depends on one of several equal indexes. Partita needs any of them.
+            "2BP01" => report.message.starts_with("cannot drop index"),
             "0A000" | "40001" | "40P01" | "54000" | "55006" | "XX000" => true,
             _ => false,
         }
@@ -280,21 +307,26 @@ fn missing_wait(sessions: &mut Sessions, event: &Event, earlier: &[Event]) -> Ve
     if !has_rows || event.wait != Wait::No {
         return Verdict::Open;
     }
-    // These are the steps of the other sessions' open transactions.
-    let mut open: Vec<&Step> = Vec::new();
-    for other in earlier.iter().filter(|other| other.step.session != step.session) {
-        open.push(&other.step);
-        open.retain(|it| it.session != other.step.session || other.status != 'I');
-    }
+    let open = open_steps(earlier, step);
     let is_table_locked = open.iter().any(|it| it.sql.starts_with("LOCK TABLE"))
         && !open.iter().any(|it| it.has("ddl"));
     let what = match sessions.awaited_lock(step.session).as_str() {
-        "transactionid" | "tuple" if step.has("locks") => "row",
+        "tuple" if step.has("locks") => "row",
         "relation" if is_table_locked && (step.has("adds") || step.has("removes")) => "table",
         _ => return Verdict::Open,
     };
     let class = format!("{}: does not wait for a locked {what}", step.kind());
     Verdict::Different(Failure::new(class, step.to_string()))
+}
+
+/// The steps of the transactions that other sessions have open when `step` follows some events.
+fn open_steps<'e>(earlier: &'e [Event], step: &Step) -> Vec<&'e Step> {
+    let mut open: Vec<&Step> = Vec::new();
+    for other in earlier.iter().filter(|other| other.step.session != step.session) {
+        open.push(&other.step);
+        open.retain(|it| it.session != other.step.session || other.status != 'I');
+    }
+    open
 }
 
 /// Collects the orders that begin with `start`, and in which no transaction comes before one that

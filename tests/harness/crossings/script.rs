@@ -69,6 +69,10 @@ impl Step {
         self.has("own") || self.has("ddl")
     }
 
+    pub(super) fn changes_type(&self) -> bool {
+        self.has("ddl") && self.sql.contains(" TYPE ")
+    }
+
     /// Whether it begins or ends a transaction or a savepoint.
     pub(super) fn is_control(&self) -> bool {
         let words = ["BEGIN", "COMMIT", "ROLLBACK", "SAVEPOINT", "RELEASE"];

@@ -184,10 +184,12 @@ impl Sessions {
         _ = Client::cancel(&self.all[session].address, self.all[session].key());
     }
 
-    /// The type of the lock that a session of PostgreSQL waits for.
+    /// The type of the lock that a session of PostgreSQL waits for. It is `tuple` for a row's lock,
+    /// also if the session waits for the row's holder. A check of a key takes no such lock.
     pub(super) fn awaited_lock(&mut self, session: usize) -> String {
         let pid = self.all[session].key().0;
-        self.ask(&format!("SELECT max(locktype) FROM pg_locks WHERE pid = {pid} AND NOT granted"))
+        let awaited = "NOT granted OR locktype = 'tuple'";
+        self.ask(&format!("SELECT max(locktype) FROM pg_locks WHERE pid = {pid} AND ({awaited})"))
     }
 
     /// Ends all transactions, and drops what the scenario has created.

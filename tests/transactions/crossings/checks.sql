@@ -3,24 +3,27 @@
 --   contents     The statements' rows must equal PostgreSQL's, and those of a restored dump.
 --   constraint   The statements must return no rows. They read by plain scans.
 --   storage      The same, on Partita only.
--- A step with the mark no:NAME turns a check of the last two kinds off.
+-- A step with the mark no:NAME turns a check of the last two kinds off. Columns are read for one table at
+-- a time, because listing those of all system relations would cost a tenth of a scenario.
 
--- contents rows: the rows that each table holds itself.
+-- contents rows: the rows that each table holds itself. A restore may hash an enum differently.
 RESET client_encoding;
 SELECT relname, format('SELECT * FROM ONLY %I', relname)
 FROM pg_class
-WHERE relkind = 'r' AND relname !~ '^mirror_of_'
+WHERE relkind = 'r' AND relname !~ '^mirror_of_|_hashed_'
     AND relnamespace IN ('postgres'::regnamespace, pg_my_temp_schema())
 
 -- contents definitions: the columns, sequences and constraints, as far as they restrict rows.
 SELECT 'of columns', $$
     SELECT relname, attname, format_type(atttypid, atttypmod), attnotnull, atthasdef, attidentity,
         attgenerated
-    FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
+    FROM pg_class c, LATERAL (SELECT * FROM pg_attribute WHERE attrelid = c.oid OFFSET 0) a
     WHERE attnum > 0 AND NOT attisdropped AND relkind IN ('r', 'p') AND relname !~ '^mirror_of_'
         AND relnamespace IN ('postgres'::regnamespace, pg_my_temp_schema())$$
 UNION ALL
-SELECT 'of sequences', 'SELECT seqtypid, seqincrement, seqmax FROM pg_sequence'
+-- PostgreSQL 15 gives the type bigint to each sequence that LIKE has copied.
+SELECT 'of sequences', $$
+    SELECT CASE WHEN seqrelid::regclass::text !~ '^next_' THEN seqtypid END, seqincrement, seqmax FROM pg_sequence$$
 UNION ALL
 SELECT 'of constraints', $$
     SELECT conrelid::regclass::text, contype, convalidated, condeferrable, condeferred
@@ -72,7 +75,8 @@ WHERE contype = 'c' AND convalidated AND conrelid <> 0
 SELECT relname, format('SELECT w FROM (SELECT * FROM ONLY %I OFFSET 0) x WHERE %s', relname, string_agg(
     CASE WHEN attgenerated = 's' THEN format('%I IS DISTINCT FROM (%s)', attname, pg_get_expr(adbin, adrelid))
         ELSE format('num_nulls(%I) > 0', attname) END, ' OR '))
-FROM pg_class c JOIN pg_attribute ON attrelid = c.oid JOIN pg_type t ON t.oid = atttypid
+FROM pg_class c CROSS JOIN LATERAL (SELECT * FROM pg_attribute WHERE attrelid = c.oid OFFSET 0) a
+JOIN pg_type t ON t.oid = atttypid
 LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
 WHERE relkind = 'r' AND attnum > 0 AND NOT attisdropped AND (attnotnull OR typnotnull OR attgenerated = 's')
     AND relnamespace IN ('postgres'::regnamespace, pg_my_temp_schema())
@@ -93,7 +97,8 @@ GROUP BY conname, source, predicate
 -- constraint domain: the valid constraints of domains.
 SELECT conname, format('SELECT w FROM (SELECT w, %I AS value FROM ONLY %I OFFSET 0) x WHERE NOT (%s)',
     attname, relname, pg_get_expr(conbin, 0))
-FROM pg_constraint JOIN pg_attribute ON atttypid = contypid JOIN pg_class c ON c.oid = attrelid
+FROM pg_class c CROSS JOIN LATERAL (SELECT * FROM pg_attribute WHERE attrelid = c.oid OFFSET 0) a
+JOIN pg_constraint ON contypid = atttypid
 WHERE convalidated AND relkind = 'r' AND NOT attisdropped AND connamespace = 'postgres'::regnamespace
 
 -- constraint partition: each row lies within the bounds of its declarative partition.
@@ -104,7 +109,7 @@ WHERE relispartition AND relkind = 'r' AND relnamespace = 'postgres'::regnamespa
 
 -- constraint sequence: no two rows of a table have the same value of a sequence.
 SELECT relname, format('SELECT s FROM %I WHERE s IS NOT NULL GROUP BY s HAVING count(*) > 1', relname)
-FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
+FROM pg_class c, LATERAL (SELECT * FROM pg_attribute WHERE attrelid = c.oid OFFSET 0) a
 WHERE attname = 's' AND relkind IN ('r', 'p') AND relnamespace IN ('postgres'::regnamespace, pg_my_temp_schema())
 
 -- constraint audit: what a trigger has logged adds up to the rows that are there.
