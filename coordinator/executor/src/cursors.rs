@@ -14,6 +14,7 @@ pub mod pinned;
 pub(crate) mod scroll;
 mod spool;
 pub mod statements;
+mod unstarted;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -312,6 +313,15 @@ impl Cursors {
             })
         };
         self.by_name.lock().values().any(reads) || self.running.lock().iter().any(names)
+    }
+
+    /// Whether WHERE CURRENT OF may name a row of a table through one of its ancestors.
+    pub fn is_updatable_above(&self, table: Oid) -> bool {
+        let reaches = |it: &Entry| {
+            let mut below = it.cursor.keys.iter().flat_map(|key| it.cursor.state.descendants(*key));
+            it.level.is_some() && below.any(|it| it.oid == table)
+        };
+        self.by_name.lock().values().any(reaches)
     }
 
     /// Logs the rows of open cursors that these writes delete or move; returns the log if it has

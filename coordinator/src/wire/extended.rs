@@ -152,6 +152,7 @@ impl Client {
 
         let mut bound = Portal::new(prepared, values, result_formats);
         bound.level = self.session.transaction.savepoints();
+        bound.search_path = Some(Arc::clone(self.session.settings.search_path()));
         self.portals.insert(portal, bound);
         self.connection.put_raw(b'2', |_| ());
         Ok(())

@@ -8,6 +8,7 @@ use compiler::bound::{BoundCursor, BoundStatement, OutputColumn};
 
 use common::datum::Datum;
 use common::error::Report;
+use common::ids::Oid;
 use common::sqlstate::SqlState;
 use executor::cursors::paced::PacedRows;
 use executor::cursors::pinned::PinnedSnapshot;
@@ -87,12 +88,23 @@ pub(super) struct Portal {
     rest: Option<Box<PacedRows>>,
     /// How many savepoints its block had when it was bound, not counting released ones.
     pub(super) level: usize,
+    /// The search path at Bind, if that message has made it.
+    pub(super) search_path: Option<Arc<[String]>>,
 }
 
 impl Portal {
     pub(super) fn new(prepared: Arc<Prepared>, parameters: Vec<Datum>, formats: Formats) -> Self {
         let state = State::Ready(parameters);
-        Self { prepared, formats, guard: None, state, pinned: None, rest: None, level: 0 }
+        Self {
+            prepared,
+            formats,
+            guard: None,
+            state,
+            pinned: None,
+            rest: None,
+            level: 0,
+            search_path: None,
+        }
     }
 
     /// The same under the limits that its statement was bound under.
@@ -273,6 +285,9 @@ impl Client {
         if let Some(name) = statements::named(&portal.prepared).map(str::to_owned) {
             Box::pin(self.adopt(&name, closes(&portal.prepared))).await?;
         }
+        if portal.search_path.take().is_some_and(|it| it != *self.session.settings.search_path()) {
+            self.require_same_objects(&portal.prepared)?;
+        }
         self.session.wants_batches = max_rows > 0;
         if let Some(declare) = statements::declared(&portal.prepared)
             && self.portals.contains_key(&declare.name)
@@ -299,6 +314,25 @@ impl Client {
         portal.guard = Some(guard);
         portal.state = State::Started(Box::new(result));
         Ok(())
+    }
+
+    /// A statement's names are resolved when it starts. Refuses one whose names now lead to other
+    /// objects than when its portal was bound.
+    fn require_same_objects(&self, then: &Prepared) -> Result<(), Report> {
+        let declared = self.session.current_types(&then.bound.parameters);
+        let declared = declared.iter().copied().map(Some).collect();
+        let now = self.session.prepare(&then.as_prepared(), declared)?;
+        let objects = |statement: &Prepared| -> Vec<Oid> {
+            let accesses = &statement.bound.accesses;
+            let relations = accesses.relations.iter().map(|access| access.relation);
+            relations.chain(accesses.routines.iter().copied()).collect()
+        };
+        match objects(then) == objects(&now) {
+            true => Ok(()),
+            false => Err(Report::unsupported(
+                "a change of search_path that gives a bound portal other tables or functions",
+            )),
+        }
     }
 
     /// Before a statement starts: hides its writes from the queries that were bound earlier, and

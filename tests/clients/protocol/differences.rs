@@ -53,6 +53,18 @@ fn a_portal_takes_its_snapshot_at_execute() {
 }
 
 #[test]
+fn a_later_search_path_does_not_divert_a_portal() {
+    let (partita, _directory) = start();
+    client_after(&partita, TABLE).execute("CREATE SCHEMA s; CREATE TABLE s.t (LIKE t)").unwrap();
+    let mut raw = in_block(&partita);
+    reply(&mut raw, &bind("same", "DELETE FROM public.t"), '2');
+    reply(&mut raw, &bind("other", "DELETE FROM t"), '2');
+    reply(&mut raw, &query("SET LOCAL search_path = s"), 'C');
+    reply(&mut raw, &execute("same", 0), 'C');
+    assert_eq!(reply(&mut raw, &execute("other", 0), 'E').field(b'C'), "0A000");
+}
+
+#[test]
 fn a_started_read_by_key_refuses_fetch() {
     let (partita, _directory) = start();
     client_after(&partita, TABLE);

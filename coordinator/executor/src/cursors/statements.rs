@@ -197,7 +197,7 @@ fn rows_of<'a>(
 ) -> BoxFuture<'a, Result<QueryRows, Report>> {
     Box::pin(async move {
         let query = Arc::new(prepared.with_statement(statement.clone()));
-        if let Some(paced) = Box::pin(PacedRows::start(session, &query, parameters)).await? {
+        if let Some(paced) = Box::pin(PacedRows::new(session, &query, parameters)).await? {
             return Ok((followed(None, None), Some(paced)));
         }
         match execute_by_plan(session, &query, &query.bound.statement, parameters).await? {

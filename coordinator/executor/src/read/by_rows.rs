@@ -129,6 +129,11 @@ impl<'a> ByRows<'a> {
         Self { value_types, ..self }
     }
 
+    /// Whether it calls a function that is not immutable.
+    pub(crate) fn reads_session(&self) -> bool {
+        self.plans.reads_session()
+    }
+
     pub(crate) fn looks_rows_up(&self, session: &SessionState) -> bool {
         self.plans.looks_rows_up(self.bound, self.prepared.view.state(), &self.arguments(session))
     }
