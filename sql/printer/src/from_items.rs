@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
+use binder::schema::ColumnInfo;
 use tree::keywords::JoinKind;
 use tree::{
     ColumnRef, FromCall, FromItem, Item, Join, JoinCondition, Kind, Merged, Rows, Sample, Source,
@@ -21,6 +22,8 @@ impl Printer<'_> {
         from.iter().for_each(|item| add_merged(item, &mut merged));
         let compared: Vec<ColumnRef> =
             merged.iter().flat_map(|(_, all)| *all).flat_map(|it| it.sides).collect();
+        let joined_by: Vec<String> =
+            merged.iter().flat_map(|(item, _)| &item.columns).map(|it| it.name.clone()).collect();
         let sources =
             named_sources(from).into_iter().map(|source| (&*source.item, Some(&source.kind)));
         for (item, kind) in sources.chain(merged.iter().map(|(item, _)| (*item, None))) {
@@ -49,25 +52,51 @@ impl Printer<'_> {
                 name = numbered(&name, &taken);
             }
             let has_repeats = make_unique(&mut columns);
-            let is_renamed = match (info, kind) {
+            let present = match (info, kind) {
                 (Some(info), _) => {
-                    info.columns.iter().zip(&columns).any(|(own, shown)| own.name != *shown)
+                    let column = |it: &ColumnInfo| (item.position(it.attnum), it.name.clone());
+                    Some(info.columns.iter().map(column).collect())
                 }
                 (_, Some(SourceKind::Joined(inner, Some(shown)))) => {
                     self.name_items(std::slice::from_ref(inner), around);
-                    let differs = |(it, name): (&ColumnRef, &String)| {
-                        self.shown(it.item).column(it.number) != quote_ident(name)
-                    };
-                    shown.iter().zip(&columns).any(differs)
+                    let position = |it: ColumnRef| shown.iter().position(|known| *known == it);
+                    let all = self.present_columns(inner).into_iter();
+                    Some(all.map(|(it, name)| (it.and_then(position), name)).collect())
                 }
-                _ => has_repeats || item.aliases > Some(0),
+                _ => None,
             };
-            taken.push(name.clone());
-            self.items
-                .borrow_mut()
-                .insert(item.id, Rc::new(Shown { is_renamed, ..Shown::of(item, name, &columns) }));
+            let mut shown = Shown::of(item, name.clone(), &columns);
+            match present {
+                Some(present) => shown.list(present, &columns, &joined_by),
+                None => shown.is_renamed = has_repeats || item.aliases > Some(0),
+            }
+            taken.push(name);
+            self.items.borrow_mut().insert(item.id, Rc::new(shown));
         }
         taken
+    }
+
+    /// The columns that a join has now, in the order of `*`, under their names in the text. Those
+    /// that were added after the query was stored have no reference.
+    fn present_columns(&self, item: &FromItem) -> Vec<(Option<ColumnRef>, String)> {
+        let of_item = |item: &Item| {
+            let listed = self.shown(item.id).listed.clone().into_iter();
+            listed.map(|(at, name)| (at.map(|at| item.reference(at)), name)).collect::<Vec<_>>()
+        };
+        let of_source = |source: &Source| match &source.kind {
+            SourceKind::Joined(inner, None) => self.present_columns(inner),
+            _ => of_item(&source.item),
+        };
+        let mut all = of_source(&item.first);
+        for join in &item.joins {
+            all.extend(of_source(&join.right));
+            if let JoinCondition::Using(item, merged) = &join.condition {
+                let is_merged = |it: ColumnRef| merged.iter().any(|pair| pair.sides.contains(&it));
+                all.retain(|(it, _)| !it.is_some_and(is_merged));
+                all.splice(..0, of_item(item));
+            }
+        }
+        all
     }
 
     /// An item with its joins.
@@ -99,7 +128,8 @@ impl Printer<'_> {
 
     fn source(&self, Source { kind, item, is_lateral }: &Source, level: Level<'_>) -> String {
         let shown = self.shown(item.id);
-        let (name, columns) = (quote_ident(&shown.name), shown.columns.join(", "));
+        let (name, columns) =
+            (quote_ident(&shown.name), listed(shown.listed.iter().map(|(_, it)| quote_ident(it))));
         // What follows a source that is called `own` by itself.
         let alias = |own: &str| match shown.is_renamed {
             _ if shown.name.is_empty() => String::new(),
@@ -203,6 +233,31 @@ impl Printer<'_> {
                 });
                 (format!("ROWS FROM({}){ordinality}", listed(each)), None)
             }
+        }
+    }
+}
+
+impl Shown {
+    /// Lists the `present` columns of the item's source, each with its position among the item's
+    /// `columns`. One that the query does not know gets a name that makes no other ambiguous.
+    fn list(
+        &mut self,
+        present: Vec<(Option<usize>, String)>,
+        columns: &[String],
+        joined_by: &[String],
+    ) {
+        let remaining = present.iter().filter_map(|(at, _)| Some(columns[(*at)?].clone()));
+        let mut taken: Vec<String> = remaining.chain(joined_by.iter().cloned()).collect();
+        self.listed.clear();
+        for (at, own) in present {
+            let name = match at {
+                Some(at) => columns[at].clone(),
+                None if taken.contains(&own) => numbered(&own, &taken),
+                None => own.clone(),
+            };
+            taken.extend(at.is_none().then(|| name.clone()));
+            self.is_renamed |= name != own;
+            self.listed.push((at, name));
         }
     }
 }

@@ -44,7 +44,7 @@ impl Printer<'_> {
     fn name_row(&self, id: ItemId, name: &str, relation: &RelationInfo) {
         let (columns, numbers) =
             relation.columns.iter().map(|it| (quote_ident(&it.name), it.attnum)).unzip();
-        let shown = Shown { name: name.to_owned(), columns, numbers, is_renamed: false };
+        let shown = Shown { name: name.to_owned(), columns, numbers, ..Shown::default() };
         self.items.borrow_mut().insert(id, Rc::new(shown));
     }
 

@@ -45,6 +45,8 @@ pub(crate) struct Shown {
     /// Quoted where they need it.
     pub(crate) columns: Vec<String>,
     pub(crate) numbers: Vec<i16>,
+    /// The columns that its source has now, not quoted, with their positions among those.
+    pub(crate) listed: Vec<(Option<usize>, String)>,
     /// Some columns do not have the names that their source gives them.
     pub(crate) is_renamed: bool,
 }
@@ -194,10 +196,12 @@ impl Shown {
         name: String,
         columns: impl IntoIterator<Item = &'n String>,
     ) -> Self {
-        let columns = columns.into_iter().map(|column| quote_ident(column)).collect();
+        let listed: Vec<_> = (0..).map(Some).zip(columns.into_iter().cloned()).collect();
+        let columns = listed.iter().map(|(_, column)| quote_ident(column)).collect();
         Self {
             name,
             columns,
+            listed,
             numbers: item.columns.iter().map(|it| it.number).collect(),
             is_renamed: false,
         }

@@ -61,9 +61,7 @@ impl Compiler<'_> {
     ) -> Result<()> {
         let at = column_index(info, *attnum)?;
         let column = &info.columns[at];
-        refuse_generated(column, |name| {
-            format!("column \"{name}\" can only be updated to DEFAULT")
-        })?;
+        refuse_update(column)?;
         if !steps.is_empty() {
             return self.assign_part(column, (at, steps), value, env, assigned);
         }
@@ -163,6 +161,11 @@ impl Assigned {
         self.values.push((at, value));
         Ok(())
     }
+}
+
+/// [`refuse_generated`] for an assignment.
+pub(super) fn refuse_update(column: &ColumnInfo) -> Result<()> {
+    refuse_generated(column, |name| format!("column \"{name}\" can only be updated to DEFAULT"))
 }
 
 /// 428C9 for a value of a column that makes its own always.

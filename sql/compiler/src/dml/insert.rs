@@ -1,5 +1,7 @@
 //! INSERT.
 
+use std::sync::Arc;
+
 use binder::schema::{ColumnInfo, Generated, RelationInfo, RelationKind};
 use common::datum::Datum;
 use common::error::SqlError;
@@ -33,6 +35,7 @@ impl Compiler<'_> {
     pub(crate) fn insert(&self, insert: &Insert, ctes: Option<&Ctes<'_>>) -> Result<BoundInsert> {
         let uses = TargetUses::of_insert(insert);
         let (info, view) = self.used_target(insert.target.relation, ViewChange::Insert, &uses)?;
+        let info = with_allowed_defaults(info, view.as_ref(), insert.overriding)?;
         let shape = view.as_ref().map_or(&info, |view| &view.shape);
         let positions = self.insert_columns(shape, view.as_ref(), &insert.columns)?;
         let (source, first_row, copied) = self.insert_source(insert, &info, &positions, ctes)?;
@@ -310,6 +313,20 @@ impl Compiler<'_> {
 pub(crate) struct Given {
     value: TypedExpr,
     span: Span,
+}
+
+/// To a generated column, the default of a view is a value that the INSERT gives.
+fn with_allowed_defaults(
+    mut info: Arc<RelationInfo>,
+    view: Option<&ViewTarget>,
+    overriding: Option<Overriding>,
+) -> Result<Arc<RelationInfo>> {
+    for (at, own) in view.iter().flat_map(|view| &view.overridden) {
+        if !overriding_allows(&info.columns[*at], overriding)? {
+            Arc::make_mut(&mut info).columns[*at].default.clone_from(own);
+        }
+    }
+    Ok(info)
 }
 
 /// Whether a value that an INSERT gives for the column is taken; `false`: the column's own value

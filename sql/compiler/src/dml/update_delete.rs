@@ -16,6 +16,7 @@ use crate::context::environment::Environment;
 use crate::context::plan::{Plan, one_row};
 use crate::context::relation::{Output, Relation};
 use crate::context::scope::{RowIdentity, RuleRows, Scope, ScopeTable, Source};
+use crate::dml::assignments::refuse_update;
 use crate::dml::returning::Returns;
 use crate::error::{CompileError, Result};
 use crate::security::target_uses::{TargetUses, columns_named};
@@ -159,6 +160,9 @@ impl Compiler<'_> {
         for (at, value) in self.assignments(target.shape(), assignments, &env)? {
             let view = target.view.as_ref();
             let at = view.map_or(Ok(at), |view| view.position(at, ViewChange::Update))?;
+            if view.is_some_and(|view| view.overridden.iter().any(|(own, _)| *own == at)) {
+                refuse_update(&target.info.columns[at])?;
+            }
             new[at] = TypedExpr::new(value, target.info.columns[at].ty);
             assigned.push(at);
         }

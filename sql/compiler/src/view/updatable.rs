@@ -10,6 +10,7 @@ use std::sync::Arc;
 use binder::schema::{
     CatalogView, CheckOption, ColumnInfo, InsteadOf, RelationInfo, RelationKind, ViewInfo,
 };
+use common::definitions::Stored;
 use common::error::{ErrorKind, Report};
 use common::sqlstate::SqlState;
 use datafusion::logical_expr::{Expr, when};
@@ -97,6 +98,8 @@ struct ViewColumn {
 pub(crate) struct ViewTarget {
     /// The table. Each view's defaults replace those beneath it.
     pub(crate) base: Arc<RelationInfo>,
+    /// The generated columns among those, by index, with the defaults that they have in the table.
+    pub(crate) overridden: Vec<(usize, Option<Stored>)>,
     /// The view's columns, and the table's keys over them.
     pub(crate) shape: Arc<RelationInfo>,
     columns: Vec<ViewColumn>,
@@ -358,11 +361,8 @@ impl Compiler<'_> {
         if change != ViewChange::Delete && columns.iter().all(|column| column.position.is_none()) {
             return Err(refused("Views that have no updatable columns"));
         }
-        for (column, shown) in columns.iter().zip(&info.columns) {
-            if let (Some(at), Some(default)) = (column.position, &shown.default) {
-                Arc::make_mut(&mut base).columns[at].default = Some(default.clone());
-            }
-        }
+        let mut overridden = beneath.as_ref().map(|it| it.overridden.clone()).unwrap_or_default();
+        replace_defaults(&mut base, &mut overridden, &columns, info);
         let (condition, filter) = self.view_condition(select, (item, &scope))?;
         let mut conditions = Vec::from_iter(condition.map(|it| (info.name.clone(), it)));
         let inner_conditions =
@@ -382,7 +382,7 @@ impl Compiler<'_> {
             columns: parts,
             condition: filter,
         });
-        Ok(ViewTarget { base, shape, columns, conditions, checks, chain, barriers })
+        Ok(ViewTarget { base, overridden, shape, columns, conditions, checks, chain, barriers })
     }
 
     /// The value of each column, and what it uses.
@@ -442,6 +442,23 @@ fn shown_column(value: &Tree) -> Option<i16> {
         Kind::Column(column) => Some(column.number).filter(|number| *number > 0),
         Kind::Cast(inner, _) if inner.ty == value.ty => shown_column(inner),
         _ => None,
+    }
+}
+
+/// Gives the table's columns the defaults of a `view`, and notes those that it generates itself.
+fn replace_defaults(
+    base: &mut Arc<RelationInfo>,
+    overridden: &mut Vec<(usize, Option<Stored>)>,
+    columns: &[ViewColumn],
+    view: &RelationInfo,
+) {
+    for (column, shown) in columns.iter().zip(&view.columns) {
+        let (Some(at), Some(default)) = (column.position, &shown.default) else { continue };
+        let column = &mut Arc::make_mut(base).columns[at];
+        let own = column.default.replace(default.clone());
+        if column.generated.is_some() && overridden.iter().all(|(known, _)| *known != at) {
+            overridden.push((at, own));
+        }
     }
 }
 
