@@ -51,6 +51,9 @@ impl Interpreter<'_> {
         columns: &[OutputColumn],
         row: Option<Vec<Datum>>,
     ) -> Result<(), Report> {
+        for (value, column) in row.iter().flatten().zip(columns) {
+            self.refuse_new_labels(value, column.ty)?;
+        }
         let declared = &self.instance.declared[variable.0];
         if declared.is_record {
             let shape = match self.slots[variable.0] {
@@ -110,6 +113,7 @@ impl Interpreter<'_> {
             None => self.complex(value, assignment).await?,
         };
         let bound = self.expressions.of(value);
+        self.refuse_new_labels(&new, to.unwrap_or_else(|| bound.ty()))?;
         let ty = match (bound.appends, to) {
             (Some(kind), _) => return self.append(target.variable, kind, new),
             (_, Some(_)) if target.path.is_empty() => return self.store(target.variable, new),
@@ -133,6 +137,7 @@ impl Interpreter<'_> {
         value: Datum,
         ty: SqlType,
     ) -> Result<(), Report> {
+        self.refuse_new_labels(&value, ty)?;
         let id = target.variable.0;
         if let Some(to) = self.element_type(target) {
             let element = self.convert(value, ty, to)?;
@@ -184,7 +189,8 @@ impl Interpreter<'_> {
         if from == to {
             return Ok(value);
         }
-        convert(value, from, to, &self.session.expression_settings(), self.session)
+        let value = convert(value, from, to, &self.session.expression_settings(), self.session)?;
+        self.refuse_new_labels(&value, to).map(|()| value)
     }
 
     /// Puts a value of its type into a variable that is no row.

@@ -54,6 +54,9 @@ impl Interpreter<'_> {
     async fn guarded(&mut self, block: &Block) -> Result<Flow, Report> {
         self.expressions.outdate();
         let savepoint = self.session.set_savepoint(SAVEPOINT.to_owned());
+        if self.subtransactions == 0 {
+            self.earlier_labels = self.session.new_labels.len();
+        }
         self.subtransactions += 1;
         let result = self.statements(&block.statements).await;
         self.subtransactions -= 1;

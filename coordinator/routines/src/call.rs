@@ -419,6 +419,8 @@ fn check_sql(session: &SessionState, ready: &Ready) -> Result<(), Report> {
             Err(error) if is_missing_call_of(&error, &ready.routine.name) => {
                 return Ok(());
             }
+            // A constant that does not fit its column fails only when the statement runs.
+            Err(error) if error.sqlstate == SqlState::STRING_DATA_RIGHT_TRUNCATION => return Ok(()),
             Err(error) => return Err(error),
         }
     }
@@ -568,7 +570,11 @@ pub(crate) async fn procedure(
 ) -> Result<StatementResult, Report> {
     let called = as_call(&call.call).ok_or_else(|| Report::internal("CALL of something else"))?;
     let is_alone = session.open_block(true);
-    let result = called_procedure(programs, session, prepared, &called, parameters, is_alone).await;
+    let is_passed = std::mem::take(&mut session.calls.passes_transaction);
+    let may_end = is_alone || is_passed;
+    let result = called_procedure(programs, session, prepared, &called, parameters, may_end).await;
+    // The statement may run again.
+    session.calls.passes_transaction = is_passed;
     // Output values that the client's encoding lacks fail the call before it commits.
     let result = result.and_then(|row| match Transcoder::of(session) {
         Some(transcoder) if is_alone && !call.columns.is_empty() => {
@@ -600,7 +606,7 @@ async fn called_procedure(
     prepared: &Prepared,
     call: &functions::routines::RoutineCall<'_>,
     parameters: &[Datum],
-    is_alone: bool,
+    may_end: bool,
 ) -> Result<Datum, Report> {
     let types = &prepared.bound.parameters;
     let parameters: Vec<_> = parameters.iter().map(Cow::Borrowed).collect();
@@ -619,5 +625,5 @@ async fn called_procedure(
         arguments.push(argument.compute(session, &prepared.view, types, &parameters).await?);
     }
     drop(snapshot);
-    run_ready(programs, session, &call.invocation, arguments, is_alone).await
+    run_ready(programs, session, &call.invocation, arguments, may_end).await
 }

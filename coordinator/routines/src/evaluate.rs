@@ -156,7 +156,11 @@ impl Interpreter<'_> {
         };
         let parameters = self.parameters(&bound.uses)?;
         self.session.pace(&bound.prepared, self.pace);
+        if self.is_outermost && runs_program(&bound.prepared) {
+            Box::pin(self.pass_transaction()).await?;
+        }
         let result = self.session.execute_in_routine(&bound.prepared, parameters).await;
+        self.session.calls.passes_transaction = false;
         let outcome = outcome_of(result.map_err(in_sql)?)?;
         let Some(targets) = outputs else { return Ok(outcome) };
         if let Some(mut rows) = outcome.rows
@@ -392,4 +396,12 @@ pub(super) fn add_context(error: &mut Report, line: &str) {
         context.push('\n');
     }
     context.push_str(line);
+}
+
+/// Whether a statement is CALL or DO.
+fn runs_program(prepared: &Prepared) -> bool {
+    matches!(
+        *prepared.statement.tree,
+        Statement::Routine(RoutineStatement::Call(_) | RoutineStatement::Do { .. })
+    )
 }

@@ -27,6 +27,7 @@ pub async fn execute(
     language: &str,
     body: &str,
 ) -> Result<StatementResult, Report> {
+    let is_passed = std::mem::take(&mut session.calls.passes_transaction);
     match language {
         "plpgsql" => {}
         "sql" | "c" | "internal" => {
@@ -54,9 +55,11 @@ pub async fn execute(
     let (start, is_alone) = (ProgramStart::of(session), session.open_block(true));
     let result = async {
         let mut frame = CallFrame::new(session)?;
-        Interpreter::new(&mut frame, instance, Vec::new(), is_alone).run().await
+        Interpreter::new(&mut frame, instance, Vec::new(), is_alone || is_passed).run().await
     }
     .await;
+    // The statement may run again.
+    session.calls.passes_transaction = is_passed;
     let ended = if is_alone { end_implicit(session, result.is_ok()).await } else { Ok(()) };
     result.and(ended).map_err(|error| start.failure(session, error))?;
     Ok(StatementResult::Command("DO".into()))

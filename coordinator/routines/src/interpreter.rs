@@ -60,6 +60,8 @@ pub(crate) struct Interpreter<'s> {
     pub(super) row_count: u64,
     /// Whether COMMIT and ROLLBACK are allowed.
     pub(super) is_outermost: bool,
+    /// How many labels the transaction had added to enums before those subtransactions began.
+    pub(super) earlier_labels: usize,
     /// Whether the program is a function in SQL, whose constants are read again for each call.
     pub(super) is_sql: bool,
     /// The number of enclosing blocks with exception handlers.
@@ -106,6 +108,7 @@ impl<'s> Interpreter<'s> {
             line: 0,
             row_count: 0,
             is_outermost,
+            earlier_labels: 0,
             is_sql: false,
             subtransactions: 0,
             is_located: false,
@@ -258,6 +261,9 @@ impl<'s> Interpreter<'s> {
                 SqlState::INVALID_TRANSACTION_TERMINATION,
                 "invalid transaction termination",
             ));
+        }
+        if !commit {
+            self.refuse_kept_labels()?;
         }
         Box::pin(self.hold_loops()).await?;
         self.expressions.outdate();

@@ -44,6 +44,7 @@ mod interpreter;
 mod loops;
 mod messages;
 mod names;
+mod new_labels;
 mod program_start;
 pub mod programs;
 mod returned;

@@ -214,6 +214,18 @@ impl Interpreter<'_> {
         Ok(())
     }
 
+    /// Lets the CALL or DO that runs next end the transaction, unless a loop would notice that its
+    /// remaining rows are read first.
+    pub(super) async fn pass_transaction(&mut self) -> Result<(), Report> {
+        let can_be_held = |rows: &LoopRows| matches!(rows, LoopRows::Query(_, _, None));
+        let is_free = self.subtransactions == 0 && self.writing_loops == 0;
+        if is_free && !self.is_sql && self.loops.iter().all(can_be_held) {
+            self.hold_loops().await?;
+            self.session.calls.passes_transaction = true;
+        }
+        Ok(())
+    }
+
     async fn elements(
         &mut self,
         into: &Targets,

@@ -243,10 +243,10 @@ impl TargetTable {
         }
     }
 
-    /// Whether two forms of a stored row have the same values in all unique keys.
+    /// Whether two forms of a stored row have identical values in all unique keys.
     pub fn has_same_keys(&self, a: &[u8], b: &[u8]) -> Result<bool, Report> {
         let (a, b) = (self.decode(a)?, self.decode(b)?);
-        Ok(self.key_columns.iter().all(|attnum| a[position(*attnum)] == b[position(*attnum)]))
+        Ok(self.key_columns.iter().copied().map(position).all(|at| a[at].is_identical(&b[at])))
     }
 
     /// Whether rows that come or go have index entries that their owner may refuse.

@@ -199,7 +199,9 @@ async fn encode_again(session: &mut SessionState, table: Oid) -> Result<(), Repo
         return refuse_other_hash(NewestRows::of(session).await?.session(), table).await;
     }
     rewrite(NewestRows::of(session).await?.session(), table, |_, old| {
-        if !compare_bytes(&old.columns, &old.partitioning.key_columns) {
+        let mut with_fields = old.partitioning.key_columns.clone();
+        with_fields.retain(|attnum| old.column(*attnum).is_some_and(|it| it.ty.scalar.is_row()));
+        if !compare_bytes(&old.columns, &with_fields) {
             return Err(Report::unsupported(format!(
                 "a field with a nondeterministic collation in the key of table \"{}\"",
                 old.name

@@ -97,10 +97,21 @@ pub(crate) fn refuse_in_use(
     command: &str,
 ) -> Result<(), Report> {
     if session.cursors.is_in_use(table.oid) || session.is_writing(table.oid) {
-        return Err(in_use(table, command, "it is being used by active queries in this session"));
+        return Err(in_use(table, command, QUERIES_USE_IT));
     }
     Ok(())
 }
+
+/// 55006 for a table whose rows get other keys while a cursor over one of its ancestors has the old
+/// ones.
+pub(crate) fn refuse_new_keys(session: &SessionState, table: &Table) -> Result<(), Report> {
+    match session.cursors.is_updatable_above(table.oid) {
+        true => Err(in_use(table, "repartition", QUERIES_USE_IT)),
+        false => Ok(()),
+    }
+}
+
+const QUERIES_USE_IT: &str = "it is being used by active queries in this session";
 
 fn in_use(table: &Table, command: &str, reason: &str) -> Report {
     let message = format!("cannot {command} \"{}\" because {reason}", table.name);

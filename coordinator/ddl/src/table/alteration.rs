@@ -13,7 +13,7 @@ use syntax::ast::Expr;
 use syntax::table::action::TableAction;
 
 use crate::change::table_locks::locked;
-use crate::change::transaction::refuse_pending;
+use crate::change::transaction::{refuse_in_use, refuse_pending};
 use crate::table::only::{self, Propagated};
 
 /// One ALTER TABLE while it runs.
@@ -24,6 +24,8 @@ pub(super) struct Alteration {
     pub(super) only: bool,
     /// A statement that only renames a column may run beside deferred checks.
     only_renames: bool,
+    /// Whether the tables that it opens from now on become partitions. Their deferred checks stay.
+    pub(super) attaches: bool,
     /// The tables that are locked and may change.
     pub(super) plans: BTreeMap<Oid, TablePlan>,
     /// The foreign keys to validate, each after its referencing table.
@@ -53,6 +55,7 @@ impl Alteration {
             named: table.oid,
             only,
             only_renames: matches!(actions, [TableAction::RenameColumn { .. }]),
+            attaches: false,
             plans: BTreeMap::from([(table.oid, TablePlan::new(table))]),
             foreign_keys: BTreeSet::new(),
         }
@@ -77,7 +80,9 @@ impl Alteration {
             let message = "cannot alter temporary tables of other sessions";
             return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        if !self.only_renames {
+        if self.attaches {
+            refuse_in_use(session, &table, "ALTER TABLE")?;
+        } else if !self.only_renames {
             refuse_pending(session, &table, "ALTER TABLE").await?;
         }
         self.plans.insert(oid, TablePlan::new(Arc::clone(&table)));

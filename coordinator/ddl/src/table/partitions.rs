@@ -196,6 +196,7 @@ pub(super) async fn attach(
     let parent = prepare(session, alteration.named).await?;
     let found = DdlContext::of(session).table(partition)?;
     let found = found.ok_or_else(|| missing_relation(partition))?;
+    alteration.attaches = true;
     let members = alteration.open_tree(session, found.oid).await?;
     let (context, table) = (DdlContext::of(session), &members[0]);
     refuse_unfit(&context, &parent, table)?;

@@ -34,7 +34,7 @@ use syntax::table::partition_clause::{Method, PartitionClause};
 use crate::change::ids::Ids;
 use crate::change::proposal::{propose_now, redefine};
 use crate::change::table_locks::locked_in;
-use crate::change::transaction::end_alone;
+use crate::change::transaction::{end_alone, refuse_new_keys};
 use crate::definition::index_builder::IndexDraft;
 use crate::definition::partition_policy::{self, can_be_set};
 use crate::definition::split_points::{hash_lowers, partition_columns, range_lowers};
@@ -192,6 +192,7 @@ async fn repartition(
     options: &Options,
 ) -> Result<(), Report> {
     refuse_declarative(old)?;
+    refuse_new_keys(session, old)?;
     let mut given = parameters(options);
     given.retain(|(name, _)| {
         !SWITCHES.contains(&name.as_str()) && (clause.is_some() || can_be_set(name))

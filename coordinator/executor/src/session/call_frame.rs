@@ -76,6 +76,7 @@ impl Drop for CallFrame<'_> {
         std::mem::swap(&mut session.statement, &mut outer.statement);
         std::mem::swap(&mut session.transition_tables, &mut outer.transition_tables);
         session.calls.steps = take(&mut outer.steps);
+        session.calls.passes_transaction = false;
         session.calls.trigger_depth = outer.trigger_depth;
         session.schema_event = take(&mut outer.schema_event);
     }

@@ -24,6 +24,8 @@ pub struct CallStack {
     pub window_states: WindowStates,
     /// How many of the running functions are triggers'.
     pub trigger_depth: i32,
+    /// Whether the CALL or DO that is about to run may end its caller's transaction.
+    pub passes_transaction: bool,
     /// The unsent writes of the statement that runs the functions.
     pub(crate) lent: Lent,
     /// The same of all statements that are running.

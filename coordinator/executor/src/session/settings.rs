@@ -118,7 +118,9 @@ impl SessionState {
     /// statement that was one by itself.
     pub fn take_over_settings(&mut self) {
         if !self.calls.is_running() {
+            // A statement that was cancelled may have left these behind.
             definer::leave_to(self, 0);
+            self.calls.trigger_depth = 0;
         }
         self.take_over_pending();
     }

@@ -69,6 +69,12 @@ async fn before_row(
     if session.statement.ignores_row_events {
         return Ok(new.or(old));
     }
+    // A trigger may skip the row or replace a value, but it never gets one that its domain refuses.
+    for (at, value) in new.iter().flatten().enumerate() {
+        if old.as_ref().is_none_or(|old| old[at] != *value) && !target.is_generated(at) {
+            target.check_domain(at, value)?;
+        }
+    }
     for trigger in &target.table.triggers {
         if !(trigger.is_row && trigger.is_before && event.fires(trigger, session))
             || event == Event::Update && !is_assigned(session, trigger, target.table.oid, None)

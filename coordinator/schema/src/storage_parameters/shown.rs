@@ -167,6 +167,8 @@ pub fn of_index(state: &CatalogState, table: &Table, index: &Index) -> Vec<Param
         IndexScope::Global { partitioning, .. } => {
             let has_key = partitioning.method == PartitionMethod::Range
                 || partitioning.columns.len() < index.columns.len();
+            // A dump has no salts, so the index might be local in the restored table.
+            let can_be_local = can_be_local || !table.partitioning.key.salts.is_empty();
             derived.extend(
                 (is_given(SCOPE) || can_be_local && !has_key && !index.calls_routines())
                     .then(|| (SCOPE, "global".to_owned())),

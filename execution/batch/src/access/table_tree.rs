@@ -207,15 +207,14 @@ impl TableProvider for TableTree {
     }
 }
 
-/// 40001 for a snapshot from before a partition was taken from a table: its rows were the table's
-/// then.
+/// 40001 for a snapshot from before another transaction took a partition from a table: its rows
+/// were the table's then.
 pub fn refuse_older_snapshot(statement: &Reader<'_>, table: &Table) -> Result<()> {
     let ReadAt::Snapshot(at) = statement.read.at else { return Ok(()) };
-    let map = if table.is_declaratively_partitioned() {
-        statement.catalog.partition_map(table.storage)
-    } else {
-        None
-    };
+    let catalog = statement.committed.unwrap_or(statement.catalog);
+    let table = catalog.table_ref(table.oid).filter(|it| it.is_declaratively_partitioned());
+    let Some(table) = table else { return Ok(()) };
+    let map = catalog.partition_map(table.storage);
     match map.is_some_and(|map| at < map.raised_at) {
         true => {
             let message = format!(

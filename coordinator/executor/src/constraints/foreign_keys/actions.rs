@@ -10,7 +10,7 @@ use std::sync::Arc;
 use batch::row_expression::RowExpression;
 use binder::schema::{AccessKind, CatalogView};
 use bytes::Bytes;
-use catalog::objects::{ReferentialAction, Table};
+use catalog::objects::{Column, ReferentialAction, Table};
 use catalog::state::CatalogState;
 use common::datum::{Datum, are_identical};
 use common::error::{Report, SqlError};
@@ -80,10 +80,12 @@ pub(super) async fn carry_out(
         || targets.members().iter().any(runs_code);
     let as_owner =
         runs_code.then(|| definer::act_as_owner(session, declaring.table.oid)).transpose()?;
+    // In PostgreSQL an action is a trigger itself.
+    session.calls.trigger_depth += 1;
     let changed = async {
         let mut tables = Vec::with_capacity(keys.len());
         for key in &keys {
-            let assigned = Assigned::new(session, key, *action, new.is_none())?;
+            let assigned = Assigned::new(session, (&declaring, key), *action, new.is_none())?;
             for table in [&targets.member(key.child)?.target.table, &targets.root().table] {
                 let attnums = attnums_in(table, key, &targets)?;
                 let columns = assigned.iter().flat_map(|assigned| &assigned.columns);
@@ -103,6 +105,7 @@ pub(super) async fn carry_out(
         }
     }
     .await;
+    session.calls.trigger_depth -= 1;
     if as_owner.is_some() {
         definer::leave(session);
     }
@@ -261,12 +264,8 @@ async fn change_children(
                 let before = target.visible_of(&old);
                 let new =
                     with_calls(session, |_| assigned.applied(key, parent, before.clone())).await?;
-                if are_identical(&new, &before) {
-                    unchanged.insert(parent.canonical.clone());
-                    continue;
-                }
                 // A default may equal the key that is gone, and a trigger may restore that key.
-                if parent.action == ReferentialAction::SetDefault {
+                if parent.action == ReferentialAction::SetDefault || are_identical(&new, &before) {
                     unchanged.insert(parent.canonical.clone());
                 }
                 let (checks, row) = (RowChecks::default(), (held, member.shown(new)));
@@ -334,7 +333,7 @@ enum NewValue {
 impl Assigned {
     fn new(
         session: &SessionState,
-        key: &CompiledKey,
+        (declaring, key): (&TargetTable, &CompiledKey),
         action: ReferentialAction,
         is_deleted: bool,
     ) -> Result<Option<Self>, Report> {
@@ -356,9 +355,11 @@ impl Assigned {
                 visible.ok_or_else(|| Report::internal("a referencing column is hidden"))?;
             let becomes = match action {
                 ReferentialAction::SetNull => NewValue::Null,
-                ReferentialAction::SetDefault => {
-                    NewValue::Default(default_of(session, &target, *position)?)
-                }
+                ReferentialAction::SetDefault => NewValue::Default(default_of(
+                    session,
+                    declaring,
+                    &target.table.columns[*position],
+                )?),
                 _ => NewValue::New,
             };
             columns.push((at, visible, becomes));
@@ -416,16 +417,16 @@ fn lock_mode(assigned: Option<&Assigned>, target: &TargetTable) -> LockMode {
     })
 }
 
+/// The default that the `declaring` table has for a column, which may be that of a partition.
 fn default_of(
     session: &SessionState,
-    target: &TargetTable,
-    position: usize,
+    declaring: &TargetTable,
+    column: &Column,
 ) -> Result<Option<RowExpression>, Report> {
-    let column = &target.table.columns[position];
     // As statements see it, a column without a default has that of its domain.
-    let relation = session.view().relation(&target.schema_name, &target.table.name);
+    let relation = session.view().relation(&declaring.schema_name, &declaring.table.name);
     let mut shown = relation.iter().flat_map(|relation| &relation.columns);
-    let shown = shown.find(|shown| shown.attnum == column.attnum);
+    let shown = shown.find(|shown| shown.name == column.name);
     let Some(stored) = shown.and_then(|shown| shown.default.as_ref()) else { return Ok(None) };
     let settings = session.expression_settings();
     let reader = settings.for_definition();
