@@ -124,6 +124,44 @@ fn a_deadlock_over_workers_has_one_victim() {
 
 /// A statement over all rows waits in the same order as another: no deadlock.
 #[test]
+fn a_deadlock_with_a_reader_of_a_locked_table_is_found() {
+    let (_directory, partita) = start(3);
+    let (mut reader, mut holder) = (connect(partita.address()), connect(partita.address()));
+    create_rows(&mut reader);
+    run(&mut reader, "create table locked (id int primary key) with (partitions = 6)");
+    // One of these rows lies in a group where the reader holds nothing.
+    for id in 1..=6 {
+        run(&mut reader, "begin; set local deadlock_timeout = 20; update t set v = 1 where id = 1");
+        run(&mut holder, "begin; set local deadlock_timeout = 20; lock table locked");
+        let outcomes = std::thread::scope(|scope| {
+            let reading =
+                scope.spawn(|| reader.execute(&format!("select from locked where id = {id}")));
+            until_waiting(&mut holder, 1);
+            [holder.execute("update t set v = 2 where id = 1"), reading.join().unwrap()]
+        });
+        assert_eq!(
+            outcomes.iter().filter(|it| it.is_err()).map(code).collect::<Vec<_>>(),
+            ["40P01"]
+        );
+        run(&mut reader, "rollback");
+        run(&mut holder, "rollback");
+    }
+}
+
+#[test]
+fn a_serializable_duplicate_does_not_wait_for_its_own_table_lock() {
+    let (_directory, partita) = start(2);
+    let mut client = connect(partita.address());
+    run(&mut client, "create table t (id int primary key)");
+    run(
+        &mut client,
+        "begin isolation level serializable; table t; insert into t values (1); commit",
+    );
+    run(&mut client, "begin isolation level serializable; lock table t; table t");
+    assert_eq!(code(&client.execute("insert into t values (1)")), "23505");
+}
+
+#[test]
 fn statements_over_all_rows_are_no_deadlock() {
     let (_directory, partita) = start(3);
     let address = partita.address();

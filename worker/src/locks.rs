@@ -406,6 +406,11 @@ impl LockTable {
         });
     }
 
+    /// The session of an owner that waits here.
+    fn waiting_session(&self, owner: Owner) -> Option<i32> {
+        self.waits.lock().values().find(|wait| wait.owner == owner).map(|wait| wait.session)
+    }
+
     /// Ends all waits of a session.
     pub(crate) fn end_waits_of(&self, session: i32) {
         let tickets: Vec<WaitTicket> = self

@@ -542,6 +542,7 @@ impl Writing {
             let leader = coordinator.leader(group);
             async move {
                 let (sent, version) = (request.partitions.clone(), request.catalog_version);
+                let transaction = request.transaction;
                 let response = leader?.write(request).await?;
                 known.set();
                 match response {
@@ -552,7 +553,7 @@ impl Writing {
                     WriteResponse::Refused(outcome) => {
                         let refusal = Refusal::find(&sent, &outcome)?;
                         if let (Some(refusal), Some(reads)) = (&refusal, reads) {
-                            let place = (group, version);
+                            let place = (transaction, group, version);
                             Box::pin(reads.note_refusal(
                                 coordinator,
                                 place,

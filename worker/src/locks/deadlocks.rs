@@ -238,9 +238,10 @@ impl Core {
     pub(crate) fn lock_owner(&self, owner: Owner) -> LockOwner {
         match owner {
             Owner::Transaction(id) => {
-                let session =
-                    self.participants.get(id).map_or(0, |participant| participant.session());
-                LockOwner { session, transaction: Some(id) }
+                // One that only waits to read a table is no participant here.
+                let session = self.participants.get(id).map(|participant| participant.session());
+                let session = session.or_else(|| self.locks.waiting_session(owner));
+                LockOwner { session: session.unwrap_or(0), transaction: Some(id) }
             }
             Owner::Statement { session, .. } => {
                 LockOwner { session: session.cast_signed(), transaction: None }

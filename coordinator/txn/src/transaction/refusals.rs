@@ -1,9 +1,11 @@
 //! What a serializable transaction learns from a write that is refused.
 
 use common::error::Report;
-use common::ids::{CatalogVersion, GroupId};
+use common::ids::{CatalogVersion, GroupId, OwnWrites, Timestamp, TransactionId};
 use common::sqlstate::SqlState;
-use rpc::worker_api::{GetRequest, LockWait, PartitionWrites, ReadAt, Reading, WriteOutcome};
+use rpc::worker_api::{
+    GetRequest, LockWait, PartitionWrites, ReadAt, Reading, ReadingTransaction, WriteOutcome,
+};
 use schema::write_set::{Refusal, RefusalKind};
 
 use super::SerializableReads;
@@ -18,7 +20,7 @@ impl SerializableReads {
     pub(super) async fn note_refusal(
         &self,
         coordinator: &Coordinator,
-        (group, version): (GroupId, CatalogVersion),
+        (transaction, group, version): (TransactionId, GroupId, CatalogVersion),
         sent: &[PartitionWrites],
         (refusal, outcome): (&Refusal, &WriteOutcome),
     ) -> Result<(), Report> {
@@ -38,10 +40,12 @@ impl SerializableReads {
         if !may_conflict {
             return Ok(());
         }
+        // It sees none of its own writes, and does not wait for its own lock of the table.
+        let writes = OwnWrites { transaction, up_to: Timestamp::MIN };
         let reading = Reading {
             catalog_version: version,
             at: ReadAt::Newest,
-            own: None,
+            own: Some(ReadingTransaction { writes, known_at: Vec::new() }),
             wait: LockWait::FOREVER,
             may_follow: false,
         };
