@@ -14,7 +14,7 @@ use super::refusals::Refusals;
 use super::script::Step;
 use super::servers::Server;
 use super::sessions::{Outcome, Progress, STEP_LIMIT, Sessions};
-use crate::client::Report;
+use crate::client::{Answer, Report};
 
 /// A history is compared up to this many waits, each of which doubles the orders.
 const WAITS_MAX: usize = 3;
@@ -100,7 +100,7 @@ impl Comparison<'_> {
         for (at, event) in events.iter().enumerate() {
             // PostgreSQL's rewrites hide the rows from older snapshots.
             if event.step.has("no:comparison")
-                || event.step.has("rewrites") && event.is_beside_snapshot
+                || event.is_beside_snapshot && shows_rewrite(&events[..=at])
             {
                 end = end.min(event.begun);
             }
@@ -111,9 +111,10 @@ impl Comparison<'_> {
             if event.wait != Wait::Blocked || releases.count() > 1 || waits.len() == WAITS_MAX {
                 end = end.min(event.begun);
             }
-            // A write that finds no row takes no table lock, so a block may wait at a later one.
+            // A write that finds no row takes no table lock, and neither does a read. So a step
+            // with several statements may wait at a later one.
             let holds_table = |it: &&Step| it.has("ddl") || it.sql.starts_with("LOCK TABLE");
-            let waits_later = event.step.sql.starts_with("DO")
+            let waits_later = event.step.sql.contains("; ")
                 && open_steps(&events[..event.begun], &event.step).iter().any(holds_table);
             if waits_later || waits.last().is_some_and(|last| *last >= event.begun) {
                 end = end.min(event.begun);
@@ -205,11 +206,6 @@ impl Comparison<'_> {
     /// Compares the outcome of an event with PostgreSQL's.
     fn judge(&self, at: usize, expected: &Outcome) -> Verdict {
         let event = &self.history.events[at];
-        let is_row_error =
-            |report: &Report| ROW_ERRORS.iter().any(|it| report.code.starts_with(it));
-        let is_mistyped = |report: &Report| {
-            matches!(report.code.as_str(), "42804" | "42883") || is_row_error(report)
-        };
         let is_ordered = event.step.has("ordered") || self.history.has("orders");
         let class = match (expected, &event.outcome) {
             (Ok(one), Ok(other)) if one.tag != other.tag => "another count".to_owned(),
@@ -222,10 +218,7 @@ impl Comparison<'_> {
             }
             // The servers look at different moments whether a table is in use.
             (Err(_), Err(other)) if other.code == "55006" => return Verdict::Equal,
-            // A type change may break several constraints, which the servers visit in other orders.
-            (Err(one), Err(other))
-                if event.step.changes_type() && is_mistyped(one) && is_mistyped(other) =>
-            {
+            (Err(one), Err(other)) if has_two_faults(&event.step, [one, other]) => {
                 return Verdict::Equal;
             }
             // PostgreSQL looks for the arbiter only when it plans the statement.
@@ -256,6 +249,7 @@ impl Comparison<'_> {
     /// elsewhere. A write conflict may also be reported later, as long as the step does not last.
     fn is_own_limit(&self, at: usize, report: &Report) -> bool {
         let step = &self.history.events[at].step;
+        let has_run = |words| self.history.events.iter().any(|it| it.step.sql.contains(words));
         let mut texts = report.context.iter().chain([&step.sql]);
         match report.code.as_str() {
             // An update under FOR UPDATE counts there as one of the key, whatever it has changed.
@@ -271,6 +265,8 @@ impl Comparison<'_> {
             "42804" => report.message.contains("does not match that when preparing the plan"),
             // A bound is a constant of the key's domain, and Partita's is one of the base type.
             "23514" => step.sql.contains("FOR VALUES") && report.message.contains("for domain"),
+            // PostgreSQL stops at the first arbiter that has a conflict, and has its own order.
+            "55000" => report.message.contains("deferrable unique constraints"),
             // Any table may reference one that is not logged, because Partita logs them all.
             "42P16" => report.message.contains("to unlogged"),
             // Partita takes this, as PostgreSQL 18 does.
@@ -279,6 +275,8 @@ impl Comparison<'_> {
             "55P04" => true,
             // A type change adds a child's constraint again, beside one that is NOT VALID.
             "42P17" => report.message.contains("conflicts with NOT VALID"),
+            // NaN has a sign there, and so two spellings.
+            "23503" if has_run("'-NaN'") && has_run("UPDATE RESTRICT") => true,
             // Each second update of a row in a transaction checks its unchanged reference.
             "23503" => {
                 let is_second = self.history.events[at].status != 'I' || step.sql.starts_with("DO");
@@ -290,7 +288,13 @@ impl Comparison<'_> {
             }
             // A type change drops and adds constraints. Partita keeps them, and reads their
             // strings as the new type.
-            "2BP01" | "42883" if step.changes_type() => true,
+            // The check of a foreign key between arrays with different modifiers does not compile.
+            "42883" if report.message.ends_with("= anyarray") => true,
+            // The planner casts a constant, also if no partition can have a row.
+            "22001" | "22003" => {
+                self.history.events[at].outcome.as_ref().is_ok_and(changes_nothing)
+            }
+            "2BP01" | "42704" | "42883" if step.changes_type() => true,
             // A foreign key depends on one of several equal indexes. Partita needs any of them.
             "2BP01" => report.message.starts_with("cannot drop index"),
             "0A000" | "40001" | "40P01" | "54000" | "55006" | "XX000" => true,
@@ -310,13 +314,42 @@ fn missing_wait(sessions: &mut Sessions, event: &Event, earlier: &[Event]) -> Ve
     let open = open_steps(earlier, step);
     let is_table_locked = open.iter().any(|it| it.sql.starts_with("LOCK TABLE"))
         && !open.iter().any(|it| it.has("ddl"));
-    let what = match sessions.awaited_lock(step.session).as_str() {
+    // PostgreSQL also locks the other table of a foreign key where that has no row to do with it.
+    let (kind, table) = sessions.awaited_lock(step.session);
+    if !step.mentions(&table) {
+        return Verdict::Open;
+    }
+    // Before a trigger, PostgreSQL locks a row for all keys that are assigned, changed or not.
+    let has_run = |words: &str| earlier.iter().any(|it| it.step.sql.contains(words));
+    let shares_key = open.iter().chain([&step]).any(|it| it.sql.contains("FOR KEY SHARE"));
+    let is_spared = shares_key && has_run(" BEFORE ");
+    // Its second update of a row also locks what the row has referenced all along.
+    let may_repeat = |it: &&Step| it.sql.contains("generate_series") || it.sql.contains("; ");
+    let repeats =
+        open.iter().filter(|it| it.has("adds")).count() > 1 || open.iter().any(may_repeat);
+    let is_spared = is_spared
+        || repeats
+            && has_run("REFERENCES")
+            && !open
+                .iter()
+                .any(|it| it.sql.contains("INSERT") || it.mentions(&table) && !it.has("reads"));
+    let what = match kind.as_str() {
+        "tuple" if is_spared => return Verdict::Open,
         "tuple" if step.has("locks") => "row",
         "relation" if is_table_locked && (step.has("adds") || step.has("removes")) => "table",
         _ => return Verdict::Open,
     };
     let class = format!("{}: does not wait for a locked {what}", step.kind());
     Verdict::Different(Failure::new(class, step.to_string()))
+}
+
+/// Whether the last of these events is a rewrite, or commits one.
+fn shows_rewrite(events: &[Event]) -> bool {
+    let Some((last, earlier)) = events.split_last() else { return false };
+    let own = earlier.iter().rev().filter(|it| it.step.session == last.step.session);
+    let mut block = own.take_while(|it| it.status != 'I');
+    last.step.has("rewrites")
+        || last.step.sql == "COMMIT" && block.any(|it| it.step.has("rewrites"))
 }
 
 /// The steps of the transactions that other sessions have open when `step` follows some events.
@@ -368,4 +401,19 @@ pub(super) fn gist(report: &Report) -> String {
     let is_plain = |word: &&str| word.chars().all(|letter| letter.is_ascii_alphabetic());
     let words = report.message.split(' ').filter(is_plain).filter(|word| word.len() > 1).take(6);
     format!("{} {}", report.code, words.collect::<Vec<_>>().join(" "))
+}
+
+fn changes_nothing(answer: &Answer) -> bool {
+    answer.tag == "UPDATE 0"
+}
+
+fn is_row_error(report: &Report) -> bool {
+    ROW_ERRORS.iter().any(|it| report.code.starts_with(it))
+}
+
+/// Whether a schema change has two faults, which the servers have met in different orders.
+fn has_two_faults(step: &Step, reports: [&Report; 2]) -> bool {
+    let is_mistyped = |report: &Report| matches!(report.code.as_str(), "42804" | "42883");
+    step.has("ddl") && reports.into_iter().any(is_row_error)
+        || step.changes_type() && reports.into_iter().all(is_mistyped)
 }

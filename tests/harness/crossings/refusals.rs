@@ -26,6 +26,9 @@ impl Refusals {
             _ if event.step.has("own") => true,
             "40001" | "40P01" | "55P03" | "57014" if !history.has_several_sessions() => false,
             "40001" if event.isolation != Isolation::ReadCommitted => true,
+            "40001" if report.message.contains("was repartitioned or rewritten") => {
+                event.step.sql.contains("CURRENT OF")
+            }
             "40P01" | "55P03" | "57014" => true,
             // A limit concerns what is stored, and no query.
             "54000" if event.step.has("reads") => false,

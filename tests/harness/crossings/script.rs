@@ -69,6 +69,12 @@ impl Step {
         self.has("own") || self.has("ddl")
     }
 
+    /// Whether it names a table, or one of the relations whose names begin as that table's does.
+    pub(super) fn mentions(&self, table: &str) -> bool {
+        let mut words = self.sql.split(|letter: char| !letter.is_ascii_alphanumeric());
+        words.any(|word| table.split('_').next() == Some(word))
+    }
+
     pub(super) fn changes_type(&self) -> bool {
         self.has("ddl") && self.sql.contains(" TYPE ")
     }

@@ -63,12 +63,17 @@ impl Search {
         let first = number_from_environment("PARTITA_CROSSINGS_SEED", seeds.start);
         let count = number_from_environment("PARTITA_CROSSINGS", seeds.end - seeds.start);
         let seconds = number_from_environment("PARTITA_CROSSINGS_SECONDS", u64::MAX);
+        let seeds: Vec<u64> = match std::env::var("PARTITA_CROSSINGS_SEEDS") {
+            Ok(listed) => listed.split_whitespace().map(|seed| seed.parse().unwrap()).collect(),
+            Err(_) => (first..first + count).collect(),
+        };
+        let first = seeds.first().copied().unwrap_or(first);
         let grammar = Grammar::load();
         let known = known_failures(target);
         let clock = SystemClock::new();
         let mut tried = 0;
         let mut confirmed = 0;
-        for seed in first..first + count {
+        for seed in seeds {
             let script = Script::draw(&grammar, seed);
             let trial = self.trials.run(&script);
             tried += 1;

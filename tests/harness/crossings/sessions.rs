@@ -108,6 +108,7 @@ impl Sessions {
     /// Sends a step. In place of Partita's own changes, PostgreSQL only takes a snapshot.
     pub(super) fn begin(&mut self, step: &Step) {
         let sql = match self.target {
+            Target::Postgresql if step.has("own") && step.sql.starts_with("SET") => String::new(),
             Target::Postgresql if step.has("own") => "SELECT".to_owned(),
             Target::Postgresql => without_partita_clauses(&step.sql),
             Target::Process | Target::Nodes => step.sql.clone(),
@@ -184,12 +185,16 @@ impl Sessions {
         _ = Client::cancel(&self.all[session].address, self.all[session].key());
     }
 
-    /// The type of the lock that a session of PostgreSQL waits for. It is `tuple` for a row's lock,
-    /// also if the session waits for the row's holder. A check of a key takes no such lock.
-    pub(super) fn awaited_lock(&mut self, session: usize) -> String {
+    /// The type and the table of the lock that a session of PostgreSQL waits for. The type is `tuple`
+    /// also while it waits for a row's holder. A check of a key takes no such lock.
+    pub(super) fn awaited_lock(&mut self, session: usize) -> (String, String) {
         let pid = self.all[session].key().0;
-        let awaited = "NOT granted OR locktype = 'tuple'";
-        self.ask(&format!("SELECT max(locktype) FROM pg_locks WHERE pid = {pid} AND ({awaited})"))
+        let lock = self.ask(&format!(
+            "SELECT max(locktype || ' ' || relation::regclass) FROM pg_locks \
+             WHERE pid = {pid} AND (NOT granted OR locktype = 'tuple')"
+        ));
+        let (kind, table) = lock.split_once(' ').unwrap_or_default();
+        (kind.to_owned(), table.to_owned())
     }
 
     /// Ends all transactions, and drops what the scenario has created.

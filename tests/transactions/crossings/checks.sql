@@ -73,7 +73,8 @@ WHERE contype = 'c' AND convalidated AND conrelid <> 0
 
 -- constraint column: NOT NULL, also that of a domain, and the values of generated columns.
 SELECT relname, format('SELECT w FROM (SELECT * FROM ONLY %I OFFSET 0) x WHERE %s', relname, string_agg(
-    CASE WHEN attgenerated = 's' THEN format('%I IS DISTINCT FROM (%s)', attname, pg_get_expr(adbin, adrelid))
+    CASE WHEN attgenerated = 's' THEN format('%I IS DISTINCT FROM (%s)::%s', attname, pg_get_expr(adbin, adrelid),
+            format_type(atttypid, atttypmod))
         ELSE format('num_nulls(%I) > 0', attname) END, ' OR '))
 FROM pg_class c CROSS JOIN LATERAL (SELECT * FROM pg_attribute WHERE attrelid = c.oid OFFSET 0) a
 JOIN pg_type t ON t.oid = atttypid
