@@ -22,6 +22,10 @@ pub(super) fn refuse(old: &Contents, next: &mut Contents) {
     let epoch = |map: &PartitionMap| map.partitions.first().map(|partition| partition.epoch);
     for oid in outdated(old, next) {
         let Some(storage) = next.tables.get(&oid).map(|table| table.storage) else { continue };
+        // Only the transaction that has made a pending key space writes it, by the epochs it knows.
+        if next.pending.contains_key(&storage) {
+            continue;
+        }
         let maps = old.maps.get(&storage).zip(next.maps.get(&storage));
         if maps.is_some_and(|(before, now)| epoch(before) == epoch(now)) {
             next.maps.edit(&storage, PartitionMap::raise_epochs_for_writers);

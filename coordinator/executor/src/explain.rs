@@ -87,7 +87,7 @@ pub(crate) async fn execute(
         stamps_rows: prepared.bound.stamps_rows,
     };
     let point = PointPlan::plan(&bound, &prepared.view, &session.expression_settings())?
-        .filter(|_| session.settings.planning().point_path)
+        .filter(|_| session.settings.planning().point_path && !prepared.has_triggers)
         .filter(|point| point.target().is_some() && !point.has_subqueries());
     let text = match (point, source(statement)) {
         (point, _) if analyze && verb(statement).is_some() => {

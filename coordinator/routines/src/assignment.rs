@@ -77,6 +77,8 @@ impl Interpreter<'_> {
         };
         let settings = self.session.expression_settings();
         let session = &*self.session;
+        // A query without rows leaves NULLs also in columns whose domains forbid them.
+        let is_checked = declared.domain.is_some() && row.is_some();
         let given = row.unwrap_or_default().into_iter().zip(columns);
         let mut given = given.filter(|(_, column)| !is_dropped(column, shape.definition()));
         let value = |(_, attribute): (usize, &common::composites::Attribute)| match given.next() {
@@ -85,7 +87,7 @@ impl Interpreter<'_> {
         };
         let values = shape.definition().visible().map(value).collect::<Result<Vec<_>, Report>>()?;
         let row = Slot::Row(Some(shape), Some(values));
-        if declared.domain.is_some() {
+        if is_checked {
             declared.check(&row.whole()?)?;
         }
         self.slots[variable.0] = row;

@@ -112,8 +112,8 @@ impl SequenceMemory {
         });
     }
 
-    /// Forgets the positions of a sequence that the transaction has just locked: they are all from
-    /// changes that ROLLBACK TO has undone.
+    /// Forgets the positions of a sequence that the transaction has just locked, or still shares:
+    /// they are all from changes that ROLLBACK TO has undone.
     pub fn forget_positions(&self, sequence: Oid) {
         self.0.lock().own.retain(|(oid, _), _| *oid != sequence);
     }
@@ -255,6 +255,8 @@ impl SequenceReader {
                 self.memory.0.lock().own.insert((oid, sequence.generation), position);
                 return Ok(());
             }
+            // The call makes a generation whose number an undone change may have used.
+            self.memory.forget_positions(oid);
             let call = SequenceCall::Set { value, is_called };
             let answer = self.coordinator.catalog.sequence(oid, call).await?;
             self.coordinator.cache.wait_for(answer.version, CATALOG_WAIT).await?;

@@ -541,6 +541,11 @@ impl TransactionBlock {
         self.0.as_ref().is_some_and(|block| block.deferred.is_about(table))
     }
 
+    /// Whether a foreign key waits for nothing but rows that have got another storage key.
+    pub fn defers_only_moves(&self, constraint: Oid) -> bool {
+        self.0.as_ref().is_some_and(|block| block.deferred.follows_only_moves(constraint))
+    }
+
     /// Takes what waits, of these constraints or of all.
     pub fn take_deferred(&mut self, constraints: Option<&[Oid]>) -> Vec<Task> {
         self.0.as_mut().map(|block| block.deferred.take(constraints)).unwrap_or_default()

@@ -24,8 +24,9 @@ pub(super) struct Alteration {
     pub(super) only: bool,
     /// A statement that only renames a column may run beside deferred checks.
     only_renames: bool,
-    /// Whether the tables that it opens from now on become partitions. Their deferred checks stay.
-    pub(super) attaches: bool,
+    /// Whether it changes no column, so that other tables than the named one may have deferred
+    /// checks.
+    only_constrains: bool,
     /// The tables that are locked and may change.
     pub(super) plans: BTreeMap<Oid, TablePlan>,
     /// The foreign keys to validate, each after its referencing table.
@@ -55,7 +56,7 @@ impl Alteration {
             named: table.oid,
             only,
             only_renames: matches!(actions, [TableAction::RenameColumn { .. }]),
-            attaches: false,
+            only_constrains: actions.iter().all(only_constrains),
             plans: BTreeMap::from([(table.oid, TablePlan::new(table))]),
             foreign_keys: BTreeSet::new(),
         }
@@ -80,7 +81,7 @@ impl Alteration {
             let message = "cannot alter temporary tables of other sessions";
             return Err(Report::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        if self.attaches {
+        if self.only_constrains {
             refuse_in_use(session, &table, "ALTER TABLE")?;
         } else if !self.only_renames {
             refuse_pending(session, &table, "ALTER TABLE").await?;
@@ -195,4 +196,13 @@ pub(super) fn invalid(message: impl Into<String>) -> Report {
 /// A notice without a code of its own.
 pub(super) fn notice(message: impl Into<String>) -> Report {
     Report::new(SqlState::SUCCESSFUL_COMPLETION, message)
+}
+
+fn only_constrains(action: &TableAction) -> bool {
+    matches!(
+        action,
+        TableAction::AddConstraint { .. }
+            | TableAction::ValidateConstraint { .. }
+            | TableAction::AttachPartition { .. }
+    )
 }

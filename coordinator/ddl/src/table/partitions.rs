@@ -196,7 +196,6 @@ pub(super) async fn attach(
     let parent = prepare(session, alteration.named).await?;
     let found = DdlContext::of(session).table(partition)?;
     let found = found.ok_or_else(|| missing_relation(partition))?;
-    alteration.attaches = true;
     let members = alteration.open_tree(session, found.oid).await?;
     let (context, table) = (DdlContext::of(session), &members[0]);
     refuse_unfit(&context, &parent, table)?;
@@ -373,7 +372,7 @@ pub(super) async fn detach(
     let context = DdlContext::of(session);
     if !parent.is_declaratively_partitioned() {
         return Err(Report::new(
-            SqlState::WRONG_OBJECT_TYPE,
+            SqlState::INVALID_OBJECT_DEFINITION,
             format!("table \"{}\" is not partitioned", parent.name),
         ));
     }

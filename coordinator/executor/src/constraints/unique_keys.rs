@@ -218,10 +218,13 @@ pub async fn check(
 }
 
 /// Runs the deferred checks of a table's keys now. Returns `false` if a key is there twice, and the
-/// transaction must fail then. Only such a row has a pending check in PostgreSQL.
+/// transaction must fail then. Only such a row has a pending check in PostgreSQL. Neither has a row
+/// that keeps its reference and only moves, so its foreign keys are checked now too.
 pub async fn hold_now(session: &mut SessionState, table: &Table) -> Result<bool, Report> {
-    let keys: Vec<Oid> =
-        table.triggers.iter().filter(|it| it.is_of_key()).map(|it| it.oid).collect();
+    let references = table.foreign_keys.iter().map(|key| key.oid);
+    let references = references.filter(|key| session.transaction.defers_only_moves(*key));
+    let keys = table.triggers.iter().filter(|it| it.is_of_key()).map(|it| it.oid);
+    let keys: Vec<Oid> = keys.chain(references).collect();
     match run_deferred(session, Some(&keys)).await {
         Err(error) if error.sqlstate.as_str().starts_with("23") => Ok(false),
         checked => checked.map(|()| true),

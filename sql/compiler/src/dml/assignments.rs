@@ -6,6 +6,7 @@ use binder::schema::{ColumnInfo, Generated, RelationInfo};
 use common::datum::Datum;
 use common::error::Report;
 use common::sqlstate::SqlState;
+use common::types::SqlType;
 use datafusion::logical_expr::Expr;
 use functions::resolve;
 use functions::typed_expr::TypedExpr;
@@ -65,7 +66,10 @@ impl Compiler<'_> {
         if !steps.is_empty() {
             return self.assign_part(column, (at, steps), value, env, assigned);
         }
-        let enters_domain = column.ty.alias.is_some() && value.ty.alias != column.ty.alias;
+        // Binding gives a constant its column's type, and checks nothing.
+        let may_stay = matches!(value.expr, Expr::Literal(..)) && self.is_unvalidated(column.ty);
+        let enters_domain =
+            column.ty.alias.is_some() && (may_stay || value.ty.alias != column.ty.alias);
         let mut value = resolve::assignment_cast(&self.cx(), value, column.ty, &column.name)?;
         // The write checks only values that change. One that is assigned must satisfy its domain
         // even if the row has had it since before a NOT VALID constraint.
@@ -77,6 +81,13 @@ impl Compiler<'_> {
             value = resolve::in_domain(value, Arc::new(conditions));
         }
         assigned.whole(column, at, value.expr)
+    }
+
+    /// Whether a type is a domain with a NOT VALID constraint.
+    fn is_unvalidated(&self, ty: SqlType) -> bool {
+        let own = ty.alias_oid().and_then(|oid| self.settings.types.by_either_oid(oid));
+        own.and_then(|(own, _)| own.domain())
+            .is_some_and(|it| it.checks.iter().any(|it| it.not_valid))
     }
 
     /// `SET a[1] = x`, `SET c.f = x`: the column with one part changed, on top of the parts that

@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use schema::foreign_keys::CompiledKey;
 use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
+use txn::transaction::is_stale;
 use txn::transaction_block::deferred::{Task, What};
 
 use super::children::{self, RemovedParent};
@@ -50,7 +51,13 @@ pub(crate) fn finish_statement<'a>(
             let (tasks, keys) = tasks_of(session, events)?;
             let now = defer(session, tasks, &keys)?;
             rounds.push(Round::default());
-            run(session, now, &keys, &mut found, None, &mut rounds).await?;
+            let only_looks = |task: &Task| matches!(task.what, What::Referencing { .. });
+            if session.statement.attempt.restarts || !now.iter().all(only_looks) {
+                run(session, now, &keys, &mut found, None, &mut rounds).await?;
+            } else {
+                // COPY cannot run again, so its checks follow a change of a parent by themselves.
+                Box::pin(stale_map::retrying(session, &mut DeferredChecks(now))).await?;
+            }
             // A lock does not keep the actions of the next round from removing what was found.
             found.clear();
         }
@@ -92,8 +99,12 @@ pub(crate) async fn look_early(session: &mut SessionState) -> Result<(), Report>
     let (tasks, keys) = tasks_of(session, new.clone())?;
     let now = defer(session, tasks, &keys)?;
     let mut missing = HashSet::new();
-    run(session, now, &keys, &mut found, Some(&mut missing), &mut []).await?;
-    left.extend(new.into_iter().filter(|event| missing.contains(&event.key)));
+    match run(session, now, &keys, &mut found, Some(&mut missing), &mut []).await {
+        Ok(()) => left.extend(new.into_iter().filter(|event| missing.contains(&event.key))),
+        // The next look has the newer maps.
+        Err(error) if is_stale(&error) && !session.statement.attempt.restarts => left.extend(new),
+        Err(error) => return Err(error),
+    }
     session.statement.found_keys = found;
     session.statement.row_events = left;
     Ok(())
@@ -189,7 +200,8 @@ fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>,
             {
                 continue;
             }
-            add(key, What::Referencing { storage: event.storage, row: event.key.clone(), values });
+            let (storage, row) = (event.storage, event.key.clone());
+            add(key, What::Referencing { storage, row, values, has_only_moved: is_same });
         }
     }
     Ok((tasks, keys))
@@ -281,7 +293,7 @@ async fn run(
                 let gone = gone.entry((turn, task.constraint, cause, new.is_some())).or_default();
                 gone.push(RemovedParent { number: task.number, action, canonical, old, new });
             }
-            What::Referencing { storage, row, values } => {
+            What::Referencing { storage, row, values, .. } => {
                 referencing.entry(task.constraint).or_default().push(Reference {
                     number: task.number,
                     storage,
