@@ -11,10 +11,10 @@
 pub(crate) mod lost_rows;
 pub mod paced;
 pub mod pinned;
+mod reopening;
 pub(crate) mod scroll;
 mod spool;
 pub mod statements;
-mod unstarted;
 
 use std::collections::HashMap;
 use std::sync::Arc;

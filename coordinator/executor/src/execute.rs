@@ -231,6 +231,7 @@ impl Routed for Running {
             && self.restarts_left > 0
             && !session.transaction.is_failed()
             && !session.sees(&self.prepared.view)
+            && !self.start.has_changed_schema(session)
         {
             self.restarts_left -= 1;
             return Err(stale_map::stale());

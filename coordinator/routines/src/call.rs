@@ -408,22 +408,25 @@ fn is_missing_call_of(error: &Report, function: &str) -> bool {
 fn check_sql(session: &SessionState, ready: &Ready) -> Result<(), Report> {
     let slots: Vec<Slot> =
         ready.instance.declared.iter().map(|declared| Slot::empty(declared.shape)).collect();
-    let mut columns: Arc<[OutputColumn]> = Arc::from([]);
+    let mut columns: Option<Arc<[OutputColumn]>> = Some(Arc::from([]));
     for (statement, fragment) in
         parse_statements(&ready.routine.body)?.iter().zip(ready.statements.iter().flatten())
     {
         let names = VariableNames::new(&fragment.scope, &ready.instance, &slots);
         match session.prepare(&statement.with_names(Arc::new(names)), Vec::new()) {
-            Ok(prepared) => columns = Arc::clone(prepared.columns()),
+            Ok(prepared) => columns = Some(Arc::clone(prepared.columns())),
             // It may call itself, and is not there yet.
             Err(error) if is_missing_call_of(&error, &ready.routine.name) => {
                 return Ok(());
             }
             // A constant that does not fit its column fails only when the statement runs.
-            Err(error) if error.sqlstate == SqlState::STRING_DATA_RIGHT_TRUNCATION => return Ok(()),
+            Err(error) if error.sqlstate == SqlState::STRING_DATA_RIGHT_TRUNCATION => {
+                columns = None
+            }
             Err(error) => return Err(error),
         }
     }
+    let Some(columns) = columns else { return Ok(()) };
     let detail = match &*columns {
         _ if ready.invocation.result.scalar == Scalar::Void => return Ok(()),
         [] => "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING."

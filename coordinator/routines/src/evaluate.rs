@@ -156,11 +156,11 @@ impl Interpreter<'_> {
         };
         let parameters = self.parameters(&bound.uses)?;
         self.session.pace(&bound.prepared, self.pace);
-        if self.is_outermost && runs_program(&bound.prepared) {
-            Box::pin(self.pass_transaction()).await?;
-        }
+        let passes = self.is_outermost && runs_program(&bound.prepared) && self.pass_transaction();
         let result = self.session.execute_in_routine(&bound.prepared, parameters).await;
-        self.session.calls.passes_transaction = false;
+        if passes {
+            self.take_transaction_back();
+        }
         let outcome = outcome_of(result.map_err(in_sql)?)?;
         let Some(targets) = outputs else { return Ok(outcome) };
         if let Some(mut rows) = outcome.rows

@@ -9,6 +9,8 @@ use common::types::{Scalar, SqlType};
 use compiler::bound::OutputColumn;
 use executor::cursors::paced::PacedRows;
 use executor::result::RowReader;
+use executor::session::SessionState;
+use executor::session::call_stack::Caller;
 use plpgsql::tree::{Fragment, Loop, Over, Query, Statement, Target, Targets, VariableId};
 
 use crate::interpreter::{Flow, Interpreter};
@@ -205,25 +207,43 @@ impl Interpreter<'_> {
                 self.loops[at] = LoopRows::Query(columns, rows, None);
             }
             if let LoopRows::Query(_, rows, rest) = &mut self.loops[at] {
-                if let Some(mut rest) = rest.take() {
-                    rows.append(rest.up_to(self.session, u64::MAX).await?);
-                }
-                rows.hold().await?;
+                hold(self.session, rows, rest).await?;
             }
         }
-        Ok(())
+        let mut callers = std::mem::take(self.session.calls.callers.get_mut());
+        let held = async {
+            for (_, rows, rest) in callers.iter_mut().flat_map(|caller| &mut caller.loops) {
+                hold(self.session, rows, rest).await?;
+            }
+            Ok(())
+        }
+        .await;
+        *self.session.calls.callers.get_mut() = callers;
+        held
     }
 
-    /// Lets the CALL or DO that runs next end the transaction, unless a loop would notice that its
-    /// remaining rows are read first.
-    pub(super) async fn pass_transaction(&mut self) -> Result<(), Report> {
-        let can_be_held = |rows: &LoopRows| matches!(rows, LoopRows::Query(_, _, None));
-        let is_free = self.subtransactions == 0 && self.writing_loops == 0;
-        if is_free && !self.is_sql && self.loops.iter().all(can_be_held) {
-            self.hold_loops().await?;
-            self.session.calls.passes_transaction = true;
+    /// Lets the CALL or DO that runs next end the transaction, and lends it the open loops for that.
+    /// Returns `false` if an exception handler, a change or a cursor is in the way.
+    pub(super) fn pass_transaction(&mut self) -> bool {
+        let has_cursor = self.loops.iter().any(|rows| matches!(rows, LoopRows::Cursor(_)));
+        if self.subtransactions > 0 || self.writing_loops > 0 || self.is_sql || has_cursor {
+            return false;
         }
-        Ok(())
+        let obstacle = self.refuse_kept_labels().err();
+        let loops = self.loops.drain(..).filter_map(|rows| match rows {
+            LoopRows::Query(columns, rows, rest) => Some((columns, rows, rest)),
+            LoopRows::Cursor(_) => None,
+        });
+        self.session.calls.callers.get_mut().push(Caller { loops: loops.collect(), obstacle });
+        self.session.calls.passes_transaction = true;
+        true
+    }
+
+    /// Ends what [`Self::pass_transaction`] has begun.
+    pub(super) fn take_transaction_back(&mut self) {
+        self.session.calls.passes_transaction = false;
+        let loops = self.session.calls.callers.get_mut().pop().into_iter().flat_map(|it| it.loops);
+        self.loops.extend(loops.map(|(columns, rows, rest)| LoopRows::Query(columns, rows, rest)));
     }
 
     async fn elements(
@@ -319,4 +339,16 @@ impl Interpreter<'_> {
         }
         Ok(())
     }
+}
+
+/// Computes and reads all remaining rows of a loop.
+async fn hold(
+    session: &mut SessionState,
+    rows: &mut RowReader,
+    rest: &mut Option<Box<PacedRows>>,
+) -> Result<(), Report> {
+    if let Some(mut rest) = rest.take() {
+        rows.append(rest.up_to(session, u64::MAX).await?);
+    }
+    rows.hold().await
 }

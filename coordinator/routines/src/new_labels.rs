@@ -21,10 +21,23 @@ impl Interpreter<'_> {
         }
     }
 
-    /// Before ROLLBACK: 55P04 if a variable has a label that the transaction has added.
+    /// Before ROLLBACK: 55P04 if a variable has a label that the transaction has added, or a loop
+    /// may have one, here or in a caller.
     pub(super) fn refuse_kept_labels(&self) -> Result<(), Report> {
         let labels = &self.session.new_labels;
-        self.slots.iter().filter(|_| !labels.is_empty()).try_for_each(|slot| match slot {
+        if labels.is_empty() {
+            return Ok(());
+        }
+        if let Some(obstacle) =
+            self.session.calls.callers.lock().iter().find_map(|it| it.obstacle.clone())
+        {
+            return Err(obstacle);
+        }
+        if !self.loops.is_empty() {
+            let message = "cannot roll back a new enum value inside a loop over a query";
+            return Err(Report::new(SqlState::UNSAFE_NEW_ENUM_VALUE_USAGE, message));
+        }
+        self.slots.iter().try_for_each(|slot| match slot {
             Slot::Value(ty, value) => refuse(labels, value, *ty),
             Slot::Row(Some(shape), Some(values)) => (shape.definition().visible().zip(values))
                 .try_for_each(|((_, column), value)| refuse(labels, value, column.ty)),

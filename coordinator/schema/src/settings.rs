@@ -414,6 +414,11 @@ impl Settings {
         self.revision
     }
 
+    /// Whether the current role and all that has been set are the same, custom settings too.
+    pub fn is_like(&self, other: &Self) -> bool {
+        self.roles.current() == other.roles.current() && self.values == other.values
+    }
+
     /// Records the value of a setting that the server's configuration decides.
     pub fn set_fixed(&mut self, name: &'static str, value: String) {
         Arc::make_mut(&mut self.defaults).insert(name.to_owned(), value);

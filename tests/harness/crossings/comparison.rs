@@ -148,6 +148,15 @@ impl Comparison<'_> {
                     return Verdict::Open;
                 }
             }
+            // A step that is refused after a wait has taken its snapshot before that.
+            for waiter in events[at + 1..end].iter().filter(|it| it.begun == at) {
+                if !waiter.step.has("own")
+                    && !waiter.step.is_control()
+                    && self.refusals.has(self.history, waiter)
+                {
+                    _ = sessions.run(&Step::new(waiter.step.session, "SELECT"));
+                }
+            }
             let is_refused = self.refusals.has(self.history, event);
             if is_refused {
                 let sql = if event.step.sql == "COMMIT" { "ROLLBACK" } else { "SELECT 1 / 0" };
@@ -208,6 +217,13 @@ impl Comparison<'_> {
         let event = &self.history.events[at];
         let is_ordered = event.step.has("ordered") || self.history.has("orders");
         let class = match (expected, &event.outcome) {
+            // An update under FOR UPDATE counts there as one of the key, and has the row read again.
+            (Ok(_), Ok(_))
+                if self.shares_key_after_wait(event)
+                    && shown(expected) != shown(&event.outcome) =>
+            {
+                return Verdict::Open;
+            }
             (Ok(one), Ok(other)) if one.tag != other.tag => "another count".to_owned(),
             (Ok(one), Ok(other)) if comparable_rows(one) != comparable_rows(other) => {
                 "other rows".to_owned()
@@ -245,11 +261,20 @@ impl Comparison<'_> {
         Verdict::Different(Failure::new(format!("{}: {class}", event.step.kind()), detail))
     }
 
+    fn shares_key_after_wait(&self, event: &Event) -> bool {
+        let others = open_steps(&self.history.events[..event.begun], &event.step);
+        event.wait == Wait::Blocked
+            && event.step.sql.contains("FOR KEY SHARE")
+            && others.iter().any(|it| it.sql.contains("FOR UPDATE"))
+    }
+
     /// Whether PostgreSQL's error follows from its implementation, so that a step may succeed
     /// elsewhere. A write conflict may also be reported later, as long as the step does not last.
     fn is_own_limit(&self, at: usize, report: &Report) -> bool {
         let step = &self.history.events[at].step;
         let has_run = |words| self.history.events.iter().any(|it| it.step.sql.contains(words));
+        let updates_parent =
+            || report.message.starts_with("update or") && !step.sql.contains("DELETE");
         let mut texts = report.context.iter().chain([&step.sql]);
         match report.code.as_str() {
             // An update under FOR UPDATE counts there as one of the key, whatever it has changed.
@@ -272,11 +297,11 @@ impl Comparison<'_> {
             // Partita takes this, as PostgreSQL 18 does.
             "42809" => report.message.starts_with("cannot add NOT VALID foreign key"),
             // A label that is stored in a row is rolled back together with that row.
-            "55P04" => true,
+            "55P04" => step.sql.starts_with("INSERT") || step.sql.starts_with("COPY"),
             // A type change adds a child's constraint again, beside one that is NOT VALID.
             "42P17" => report.message.contains("conflicts with NOT VALID"),
             // NaN has a sign there, and so two spellings.
-            "23503" if has_run("'-NaN'") && has_run("UPDATE RESTRICT") => true,
+            "23503" if has_run("'-NaN'") && has_run("UPDATE RESTRICT") && updates_parent() => true,
             // Each second update of a row in a transaction checks its unchanged reference.
             "23503" => {
                 let is_second = self.history.events[at].status != 'I' || step.sql.starts_with("DO");
@@ -314,33 +339,42 @@ fn missing_wait(sessions: &mut Sessions, event: &Event, earlier: &[Event]) -> Ve
     let open = open_steps(earlier, step);
     let is_table_locked = open.iter().any(|it| it.sql.starts_with("LOCK TABLE"))
         && !open.iter().any(|it| it.has("ddl"));
-    // PostgreSQL also locks the other table of a foreign key where that has no row to do with it.
     let (kind, table) = sessions.awaited_lock(step.session);
-    if !step.mentions(&table) {
-        return Verdict::Open;
-    }
-    // Before a trigger, PostgreSQL locks a row for all keys that are assigned, changed or not.
-    let has_run = |words: &str| earlier.iter().any(|it| it.step.sql.contains(words));
-    let shares_key = open.iter().chain([&step]).any(|it| it.sql.contains("FOR KEY SHARE"));
-    let is_spared = shares_key && has_run(" BEFORE ");
-    // Its second update of a row also locks what the row has referenced all along.
-    let may_repeat = |it: &&Step| it.sql.contains("generate_series") || it.sql.contains("; ");
-    let repeats =
-        open.iter().filter(|it| it.has("adds")).count() > 1 || open.iter().any(may_repeat);
-    let is_spared = is_spared
-        || repeats
-            && has_run("REFERENCES")
-            && !open
-                .iter()
-                .any(|it| it.sql.contains("INSERT") || it.mentions(&table) && !it.has("reads"));
     let what = match kind.as_str() {
-        "tuple" if is_spared => return Verdict::Open,
-        "tuple" if step.has("locks") => "row",
-        "relation" if is_table_locked && (step.has("adds") || step.has("removes")) => "table",
+        "tuple" if step.has("locks") && !is_needless_row_lock(step, earlier, &table) => "row",
+        // PostgreSQL also locks the other table of a foreign key where that has no row to do with it.
+        "relation"
+            if is_table_locked
+                && step.mentions(&table)
+                && (step.has("adds") || step.has("removes")) =>
+        {
+            "table"
+        }
         _ => return Verdict::Open,
     };
     let class = format!("{}: does not wait for a locked {what}", step.kind());
     Verdict::Different(Failure::new(class, step.to_string()))
+}
+
+/// Whether a wait for a row of `table` may follow from a lock that only PostgreSQL takes.
+fn is_needless_row_lock(step: &Step, earlier: &[Event], table: &str) -> bool {
+    let has_run = |words: &str| earlier.iter().any(|it| it.step.sql.contains(words));
+    let others = open_steps(earlier, step);
+    let own = earlier.iter().rev().filter(|it| it.step.session == step.session);
+    let own: Vec<&Step> =
+        own.take_while(|it| it.status != 'I').map(|it| &it.step).chain([step]).collect();
+    // Before a trigger, it locks a row for all keys that are assigned, changed or not.
+    let shares_key = others.iter().chain([&step]).any(|it| it.sql.contains("FOR KEY SHARE"));
+    // Its second update of a row also locks what the row has referenced all along.
+    let updates_twice = |steps: &[&Step]| {
+        let may_repeat = |it: &&Step| it.sql.contains("generate_series") || it.sql.contains("; ");
+        let has_cause =
+            |it: &&Step| it.sql.contains("INSERT") || it.mentions(table) && !it.has("reads");
+        (steps.iter().filter(|it| it.has("adds")).count() > 1 || steps.iter().any(may_repeat))
+            && !steps.iter().any(has_cause)
+    };
+    shares_key && has_run(" BEFORE ")
+        || has_run("REFERENCES") && (updates_twice(&others) || updates_twice(&own))
 }
 
 /// Whether the last of these events is a rewrite, or commits one.

@@ -29,6 +29,10 @@ impl Refusals {
             "40001" if report.message.contains("was repartitioned or rewritten") => {
                 event.step.sql.contains("CURRENT OF")
             }
+            // A cursor of PostgreSQL uses only the partitions that it scans, and not their table.
+            "55006" if report.message.contains("active queries") => ["DECLARE u", "declarative"]
+                .iter()
+                .all(|words| history.events.iter().any(|it| it.step.sql.contains(words))),
             "40P01" | "55P03" | "57014" => true,
             // A limit concerns what is stored, and no query.
             "54000" if event.step.has("reads") => false,

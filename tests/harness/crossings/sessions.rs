@@ -191,7 +191,7 @@ impl Sessions {
         let pid = self.all[session].key().0;
         let lock = self.ask(&format!(
             "SELECT max(locktype || ' ' || relation::regclass) FROM pg_locks \
-             WHERE pid = {pid} AND (NOT granted OR locktype = 'tuple')"
+             WHERE pid = {pid} AND (NOT granted OR locktype = 'tuple' AND mode <> 'SIReadLock')"
         ));
         let (kind, table) = lock.split_once(' ').unwrap_or_default();
         (kind.to_owned(), table.to_owned())

@@ -6,17 +6,20 @@
 -- A step with the mark no:NAME turns a check of the last two kinds off. Columns are read for one table at
 -- a time, because listing those of all system relations would cost a tenth of a scenario.
 
--- contents rows: the rows that each table holds itself. A restore may hash an enum differently.
+-- contents rows: the rows that each table holds itself. A restore may hash an enum differently,
+-- so such partitions are read together.
 RESET client_encoding;
-SELECT relname, format('SELECT * FROM ONLY %I', relname)
+SELECT relname, format('SELECT * FROM %s %I', CASE relkind WHEN 'r' THEN 'ONLY' END, relname)
 FROM pg_class
-WHERE relkind = 'r' AND relname !~ '^mirror_of_|_hashed_'
+WHERE (relkind = 'r' AND relname !~ '^mirror_of_|_hashed_' OR relname ~ '_hashed$')
     AND relnamespace IN ('postgres'::regnamespace, pg_my_temp_schema())
 
 -- contents definitions: the columns, sequences and constraints, as far as they restrict rows.
+-- A dump gives a child DEFAULT NULL in place of its parent's default, which counts as a default if
+-- the type has a modifier or is a domain.
 SELECT 'of columns', $$
-    SELECT relname, attname, format_type(atttypid, atttypmod), attnotnull, atthasdef, attidentity,
-        attgenerated
+    SELECT relname, attname, format_type(atttypid, atttypmod), attnotnull, attidentity, attgenerated,
+        CASE WHEN attinhcount = 0 OR format_type(atttypid, atttypmod) !~ '[(]|amount' THEN atthasdef END
     FROM pg_class c, LATERAL (SELECT * FROM pg_attribute WHERE attrelid = c.oid OFFSET 0) a
     WHERE attnum > 0 AND NOT attisdropped AND relkind IN ('r', 'p') AND relname !~ '^mirror_of_'
         AND relnamespace IN ('postgres'::regnamespace, pg_my_temp_schema())$$

@@ -131,3 +131,13 @@ fn a_block_writes_its_rewritten_partition_after_another_has_rewritten_a_referenc
     run(&mut block, "insert into p values (1, 1); commit");
     assert_eq!(other.value("select n from p").unwrap().unwrap(), "1");
 }
+
+#[test]
+fn a_cursor_that_reads_the_clock_outlives_a_change_before_its_first_fetch() {
+    let (_directory, partita) = start(2);
+    let (mut reader, mut other) = (connect(partita.address()), connect(partita.address()));
+    run(&mut other, "create table t (id int primary key); insert into t values (1)");
+    run(&mut reader, "begin; declare c cursor for select id, now() from t");
+    run(&mut other, "alter table t add v int");
+    assert_eq!(reader.execute("fetch all c").unwrap().count(), 1);
+}

@@ -24,7 +24,7 @@ pub(super) struct Alteration {
     pub(super) only: bool,
     /// A statement that only renames a column may run beside deferred checks.
     only_renames: bool,
-    /// Whether it changes no column, so that other tables than the named one may have deferred
+    /// Whether it changes no value, so that other tables than the named one may have deferred
     /// checks.
     only_constrains: bool,
     /// The tables that are locked and may change.
@@ -203,6 +203,7 @@ fn only_constrains(action: &TableAction) -> bool {
         action,
         TableAction::AddConstraint { .. }
             | TableAction::ValidateConstraint { .. }
+            | TableAction::SetNotNull { .. }
             | TableAction::AttachPartition { .. }
     )
 }

@@ -3,7 +3,6 @@
 //! A function's writes belong to the FETCH, the Execute message or the iteration that asks for its
 //! row, and a row that nobody asks for has none. Such rows need the session, which a stream lacks.
 //! So the reader [computes](PacedRows::up_to) those that it wants, and appends them to its stream.
-//! Other queries that read the session wait in the same way for the request of their first row.
 
 use std::sync::{Arc, Weak};
 
@@ -19,10 +18,11 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::unstarted::{Started, Unstarted};
 use crate::execute::attempt::HeldSnapshot;
 use crate::prepared::Prepared;
 use crate::read::by_rows::paced::PacedRun;
+use crate::read::by_rows::{ByRows, Wanted};
+use crate::read::select::{statement_context, with_transition_tables};
 use crate::result::stream::ResultStream;
 use crate::result::{Rows, RowsTag, StatementResult};
 use crate::session::SessionState;
@@ -32,17 +32,15 @@ const GATHERED_ROWS: usize = 1_024;
 
 /// A query that has rows left to compute.
 pub struct PacedRows {
-    stage: Stage,
+    run: PacedRun,
     /// What its stable functions read.
     snapshot: Option<Arc<HeldSnapshot>>,
     computed: u64,
+    is_done: bool,
 }
 
-enum Stage {
-    Unstarted(Unstarted),
-    Running(Box<PacedRun>),
-    Done,
-}
+/// A stream of rows, and the rows that follow it.
+pub(super) type QueryRows = (ResultStream, Option<Box<PacedRows>>);
 
 /// What a reader that runs its query as a statement exchanges with the executor.
 #[derive(Default)]
@@ -53,21 +51,34 @@ pub(crate) struct Pace {
 }
 
 impl PacedRows {
-    /// The rows of a query, none of which is computed yet; `None` if they may be computed ahead of
-    /// their reader.
-    pub(super) async fn new(
+    /// Plans a query; `None` if its rows may be computed ahead of their reader.
+    pub(super) async fn start(
         session: &mut SessionState,
-        prepared: &Arc<Prepared>,
+        prepared: &Prepared,
         parameters: &[Datum],
     ) -> Result<Option<Box<Self>>, Report> {
+        let BoundStatement::Query { query } = &prepared.bound.statement else { return Ok(None) };
         // The calls of locking queries need the statement's state, which ends with it.
-        if !session.transaction.is_begun() || session.statement.locking.is_some() {
+        if !calls_volatile(prepared)
+            || !session.transaction.is_begun()
+            || session.statement.locking.is_some()
+        {
             return Ok(None);
         }
-        let query = Unstarted::new(session, prepared, parameters, calls_volatile(prepared)).await?;
+        let context = statement_context(session, &prepared.view).await?;
+        if !context.read.may_follow {
+            session.coordinator.require_routes(prepared.view.state().version()).await?;
+        }
+        let plan = with_transition_tables(session, &query.plan);
+        let arguments = (prepared.bound.parameters.as_slice(), parameters);
+        let mut by_rows = ByRows::of(session, prepared, &plan, arguments, Wanted::Written);
+        let run = by_rows.paced(session, &context).await?;
+        Ok(run.map(|run| Self::new(session, run)))
+    }
+
+    pub(super) fn new(session: &SessionState, run: PacedRun) -> Box<Self> {
         let snapshot = session.statement.attempt.snapshot.upgrade();
-        let rows = |query| Self { stage: Stage::Unstarted(query), snapshot, computed: 0 };
-        Ok(query.map(rows).map(Box::new))
+        Box::new(Self { run, snapshot, computed: 0, is_done: false })
     }
 
     /// How many rows have been computed.
@@ -82,39 +93,24 @@ impl PacedRows {
         total: u64,
     ) -> BoxFuture<'a, Result<Option<ResultStream>, Report>> {
         Box::pin(async move {
-            if matches!(self.stage, Stage::Done) || self.computed >= total {
+            if self.is_done || self.computed >= total {
                 return Ok(None);
             }
             let own = self.snapshot.as_ref().map_or_else(Weak::new, Arc::downgrade);
             let outer = std::mem::replace(&mut session.statement.attempt.snapshot, own);
-            let rows = Box::pin(self.advance(session, total)).await;
+            let rows = Box::pin(self.spooled(session, total)).await;
             session.statement.attempt.snapshot = outer;
-            rows.map(Some)
+            Ok(Some(rows?.into_stream()))
         })
     }
 
-    async fn advance(
-        &mut self,
-        session: &mut SessionState,
-        total: u64,
-    ) -> Result<ResultStream, Report> {
-        if let Stage::Unstarted(query) = &self.stage {
-            match query.start(session).await? {
-                Started::Paced(run) => self.stage = Stage::Running(run),
-                Started::All(rows) => {
-                    self.stage = Stage::Done;
-                    return Ok(rows);
-                }
-            }
-        }
+    async fn spooled(&mut self, session: &mut SessionState, total: u64) -> Result<Spool, Report> {
         let mut spool = Spool::default();
-        while self.computed < total
-            && let Stage::Running(run) = &mut self.stage
-        {
+        while !self.is_done && self.computed < total {
             let (mut batches, mut bytes): (Vec<RecordBatch>, usize) = (Vec::new(), 0);
             while self.computed < total && batches.len() < GATHERED_ROWS && bytes < batch_bytes() {
-                let Some(batch) = run.next(session).await? else {
-                    self.stage = Stage::Done;
+                let Some(batch) = self.run.next(session).await? else {
+                    self.is_done = true;
                     break;
                 };
                 self.computed += batch.num_rows() as u64;
@@ -126,11 +122,11 @@ impl PacedRows {
                 spool.push(all.map_err(|error| batch::errors::report(&error.into()))?)?;
             }
         }
-        Ok(spool.into_stream())
+        Ok(spool)
     }
 }
 
-fn calls_volatile(prepared: &Prepared) -> bool {
+pub(super) fn calls_volatile(prepared: &Prepared) -> bool {
     let state = prepared.view.state();
     prepared.bound.calls_routines
         && prepared.bound.accesses.routines.iter().any(|oid| {
@@ -159,11 +155,11 @@ impl SessionState {
 /// Runs a query as far as [`SessionState::pace`] has asked; `None` if it is not paced after all.
 pub(crate) async fn first_rows(
     session: &mut SessionState,
-    prepared: &Arc<Prepared>,
+    prepared: &Prepared,
     parameters: &[Datum],
     count: u64,
 ) -> Result<Option<StatementResult>, Report> {
-    let Some(mut paced) = PacedRows::new(session, prepared, parameters).await? else {
+    let Some(mut paced) = PacedRows::start(session, prepared, parameters).await? else {
         return Ok(None);
     };
     let rows = followed(None, paced.up_to(session, count).await?);

@@ -11,6 +11,7 @@ use common::sqlstate::SqlState;
 use futures::StreamExt;
 
 use super::paced::{PacedRows, followed};
+use super::reopening::Reopening;
 use super::spool::KeptBatches;
 use crate::result::stream::ResultStream;
 
@@ -31,6 +32,8 @@ pub struct ScrollRows {
     source: Option<ResultStream>,
     /// The rows after those of the source. They must be appended before the cursor moves to them.
     pub(super) paced: Option<Box<PacedRows>>,
+    /// Of a cursor that has not moved yet.
+    pub(super) reopening: Option<Box<Reopening>>,
     kept: KeptBatches,
     /// The row where the cursor stands.
     at: u64,
@@ -41,7 +44,7 @@ impl ScrollRows {
     /// out already.
     pub fn new(source: ResultStream, scroll: Scroll, passed: u64) -> Self {
         let kept = KeptBatches::new(passed);
-        Self { scroll, source: Some(source), paced: None, kept, at: passed }
+        Self { scroll, source: Some(source), paced: None, reopening: None, kept, at: passed }
     }
 
     /// The same with rows that are computed when they are asked for.

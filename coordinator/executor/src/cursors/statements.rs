@@ -12,7 +12,8 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use syntax::statement::cursor::Movement;
 
-use crate::cursors::paced::{PacedRows, followed};
+use crate::cursors::paced::{PacedRows, QueryRows, followed};
+use crate::cursors::reopening::Reopening;
 use crate::cursors::{self, Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows, missing};
 use crate::execute::execute_by_plan;
 use crate::prepared::{Prepared, result_columns};
@@ -94,7 +95,9 @@ async fn declare(
     if declare.hold {
         session.settings.roles().refuse_restricted("create a cursor WITH HOLD")?;
     }
-    let (rows, rest) = match rows_of(session, prepared, &declare.statement, parameters).await {
+    let query = Arc::new(prepared.with_statement(BoundStatement::clone(&declare.statement)));
+    let reopening = Box::pin(Reopening::of(session, &query, parameters)).await?;
+    let (rows, rest) = match rows_of(session, &query, parameters).await {
         // A cheap plan computes its first rows at once. A data exception belongs to FETCH.
         Err(error)
             if error.sqlstate.as_str().starts_with("22") && !prepared.bound.calls_routines =>
@@ -111,6 +114,7 @@ async fn declare(
         None => Scroll::WhileKept,
     };
     let mut rows = ScrollRows::new(rows, scroll, 0).with_rest(rest);
+    rows.reopening = reopening;
     let in_block = session.transaction.is_begun();
     if !in_block {
         rows.read_all().await?;
@@ -185,22 +189,18 @@ async fn next_batch((mut rows, columns): Unread) -> Result<Option<(RecordBatch, 
     Ok(Some((batch_of(&columns, &read)?, (rows, columns))))
 }
 
-/// A stream of rows, and the rows that follow it.
-type QueryRows = (ResultStream, Option<Box<PacedRows>>);
-
 /// The rows of a query, by its plan.
 fn rows_of<'a>(
     session: &'a mut SessionState,
-    prepared: &'a Arc<Prepared>,
-    statement: &'a BoundStatement,
+    query: &'a Arc<Prepared>,
     parameters: &'a [Datum],
 ) -> BoxFuture<'a, Result<QueryRows, Report>> {
     Box::pin(async move {
-        let query = Arc::new(prepared.with_statement(statement.clone()));
-        if let Some(paced) = Box::pin(PacedRows::new(session, &query, parameters)).await? {
+        let statement = &query.bound.statement;
+        if let Some(paced) = Box::pin(PacedRows::start(session, query, parameters)).await? {
             return Ok((followed(None, None), Some(paced)));
         }
-        match execute_by_plan(session, &query, &query.bound.statement, parameters).await? {
+        match execute_by_plan(session, query, statement, parameters).await? {
             StatementResult::Rows { rows: Rows::Batches(rows), .. } => Ok((rows, None)),
             // A lone call of a function that waits is evaluated without a plan.
             StatementResult::Rows { rows: Rows::Values(rows), .. } => Ok((
@@ -220,6 +220,7 @@ pub fn compute<'a>(
 ) -> BoxFuture<'a, Result<(), Report>> {
     Box::pin(async move {
         cursor.check()?;
+        reopen(session, cursor).await?;
         let mut rows = cursor.rows.lock().await;
         let Some(mut paced) = rows.paced.take() else { return Ok(()) };
         let total = match movement {
@@ -240,6 +241,19 @@ pub fn compute<'a>(
         rows.paced = Some(paced);
         Ok(())
     })
+}
+
+/// Before a cursor's first movement: gives it the rows that its reader gets now.
+async fn reopen(session: &mut SessionState, cursor: &Cursor) -> Result<(), Report> {
+    let Some(reopening) = cursor.rows.lock().await.reopening.take() else { return Ok(()) };
+    // The rows of the opener must not remain after an error or a cancel.
+    cursor.fail();
+    if let Some((first, rest)) = reopening.rows(session).await? {
+        let mut rows = cursor.rows.lock().await;
+        *rows = ScrollRows::new(first, rows.scroll(), 0).with_rest(rest);
+    }
+    cursor.failed.store(false, Ordering::Relaxed);
+    Ok(())
 }
 
 /// Before the block commits: computes and reads all rows of the cursors that outlive it.

@@ -87,6 +87,11 @@ impl StatementStart {
         *self = Self { writes: std::mem::take(&mut self.writes), ..Self::new(session, prepared) };
     }
 
+    /// Whether the statement has changed the schema itself.
+    pub(super) fn has_changed_schema(&self, session: &SessionState) -> bool {
+        session.schema_changes.as_ref().is_some_and(|changes| changes.len() > self.schema_changes)
+    }
+
     /// Whether the transaction may hold locks from before the statement.
     pub(super) fn follows_locks(&self) -> bool {
         self.writes.follows_locks

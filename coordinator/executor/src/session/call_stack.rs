@@ -6,7 +6,11 @@ use std::sync::{Arc, Weak};
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
+use compiler::bound::OutputColumn;
+use parking_lot::Mutex;
 
+use crate::cursors::paced::PacedRows;
+use crate::result::RowReader;
 use crate::routine_calls::function_call::FunctionSnapshot;
 use crate::session::window_states::WindowStates;
 use crate::write::unsent::{Lent, OpenBatches};
@@ -26,6 +30,8 @@ pub struct CallStack {
     pub trigger_depth: i32,
     /// Whether the CALL or DO that is about to run may end its caller's transaction.
     pub passes_transaction: bool,
+    /// The programs that wait for such a CALL or DO, the outermost first.
+    pub callers: Mutex<Vec<Caller>>,
     /// The unsent writes of the statement that runs the functions.
     pub(crate) lent: Lent,
     /// The same of all statements that are running.
@@ -35,6 +41,16 @@ pub struct CallStack {
     /// How many statements of functions could have seen, or changed, their caller's rows.
     pub(crate) statements: u64,
     depth: Arc<AtomicUsize>,
+}
+
+/// The rest of a loop over a query: its columns, the rows that are computed, and those that follow.
+pub type OpenLoop = (Arc<[OutputColumn]>, RowReader, Option<Box<PacedRows>>);
+
+/// What the end of a transaction concerns of a program that waits for a call.
+pub struct Caller {
+    pub loops: Vec<OpenLoop>,
+    /// Why its variables would not survive a rollback.
+    pub obstacle: Option<Report>,
 }
 
 impl CallStack {

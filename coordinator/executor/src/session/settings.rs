@@ -121,6 +121,7 @@ impl SessionState {
             // A statement that was cancelled may have left these behind.
             definer::leave_to(self, 0);
             self.calls.trigger_depth = 0;
+            self.calls.callers.get_mut().clear();
         }
         self.take_over_pending();
     }

@@ -148,9 +148,18 @@ pub fn of_index(state: &CatalogState, table: &Table, index: &Index) -> Vec<Param
         columns.len() == key_columns.len()
             && columns.iter().all(|attnum| key_columns.contains(attnum))
     };
+    // So may that of a key which has lost the nondeterministic collation that called for a row id.
+    let needs_no_row_id = |columns: &[i16]| {
+        let is_hidden = |attnum: &i16| table.column(*attnum).is_some_and(|it| it.hidden);
+        let mut collations = columns.iter().filter_map(|attnum| table.column(*attnum)?.collation);
+        key_columns.iter().any(is_hidden)
+            && key_columns.iter().all(|attnum| is_hidden(attnum) || columns.contains(attnum))
+            && collations.all(|it| it.definition().compares_bytes())
+    };
     if index.unique
         && table.primary_key().is_some_and(|key| {
-            key.enforced_by == Enforcement::Index(index.oid) && is_whole_key(&key.columns)
+            key.enforced_by == Enforcement::Index(index.oid)
+                && (is_whole_key(&key.columns) || needs_no_row_id(&key.columns))
         })
     {
         return Vec::new();
