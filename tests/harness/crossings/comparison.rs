@@ -241,7 +241,9 @@ impl Comparison<'_> {
             (Err(one), Err(other)) if one.code == "428C9" && other.code == "42P10" => {
                 return Verdict::Equal;
             }
-            (Err(one), Err(other)) if is_row_error(one) && is_row_error(other) => {
+            (Err(one), Err(other))
+                if is_row_error(one) && (is_row_error(other) || event.step.has("ordered")) =>
+            {
                 return Verdict::Equal;
             }
             (Err(report), _) if self.is_own_limit(at, report) => return Verdict::Open,
@@ -292,6 +294,8 @@ impl Comparison<'_> {
             "23514" => step.sql.contains("FOR VALUES") && report.message.contains("for domain"),
             // PostgreSQL stops at the first arbiter that has a conflict, and has its own order.
             "55000" => report.message.contains("deferrable unique constraints"),
+            // It meets a duplicate whose check is deferred, and Partita leaves that to the commit.
+            "23505" => step.sql.starts_with("REINDEX") && has_run("DEFERRABLE"),
             // Any table may reference one that is not logged, because Partita logs them all.
             "42P16" => report.message.contains("to unlogged"),
             // Partita takes this, as PostgreSQL 18 does.

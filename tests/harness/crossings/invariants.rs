@@ -6,8 +6,9 @@ use super::Failure;
 use super::catalog_checks::{CatalogChecks, Contents};
 use super::comparison::different_contents;
 use super::history::{DRAWN_COLUMN, Event, History, Isolation, comparable_rows, numbers, shown};
+use super::script::Step;
 use super::sessions::LOST;
-use crate::client::{Address, Client, ClientError};
+use crate::client::{Address, Client, ClientError, Report};
 use crate::logic::dump;
 
 /// The column whose sum over all tables the ledger predicts.
@@ -26,13 +27,20 @@ pub(super) fn errors_are_proper(history: &History) -> Result<(), Failure> {
         };
         if let Err(report) = &event.outcome
             && (is_internal && !is_race(&report.message)
-                || event.step.has("own") && code.starts_with("23"))
+                || event.step.has("own")
+                    && code.starts_with("23")
+                    && !has_refused_argument(&event.step, report))
         {
             let class = format!("{} fails: {}", event.step.kind(), super::comparison::gist(report));
             return Err(Failure::new(class, format!("{}\n{report}", event.step)));
         }
     }
     Ok(())
+}
+
+/// Whether a domain has refused the key that a step names.
+fn has_refused_argument(step: &Step, report: &Report) -> bool {
+    step.sql.contains("salt_key") && report.message.starts_with("value for domain")
 }
 
 /// The tables hold what the committed steps have added and removed, and nothing else.

@@ -2,7 +2,7 @@
 //! what `tests/transactions/crossings/refusals.txt` lists. Any other error is compared with
 //! PostgreSQL's answer.
 
-use super::history::{Event, History, Isolation};
+use super::history::{Event, History, Isolation, Wait};
 
 /// The lines of that file: a SQLSTATE, and words that the message must have.
 #[derive(Debug)]
@@ -26,17 +26,27 @@ impl Refusals {
             _ if event.step.has("own") => true,
             "40001" | "40P01" | "55P03" | "57014" if !history.has_several_sessions() => false,
             "40001" if event.isolation != Isolation::ReadCommitted => true,
+            // A cursor has the old keys, and a stable function the snapshot from before its wait.
             "40001" if report.message.contains("was repartitioned or rewritten") => {
                 event.step.sql.contains("CURRENT OF")
+                    || event.wait == Wait::Blocked && event.step.has("true")
             }
             // A cursor of PostgreSQL uses only the partitions that it scans, and not their table.
             "55006" if report.message.contains("active queries") => ["DECLARE u", "declarative"]
                 .iter()
                 .all(|words| history.events.iter().any(|it| it.step.sql.contains(words))),
+            "23505" if is_beside_unique_build(history, event) => true,
             "40P01" | "55P03" | "57014" => true,
             // A limit concerns what is stored, and no query.
             "54000" if event.step.has("reads") => false,
             _ => self.0.iter().any(is_listed),
         }
     }
+}
+
+/// Whether a step has ended while a unique index was built, which refuses duplicates from its start.
+fn is_beside_unique_build(history: &History, event: &Event) -> bool {
+    let at = history.events.iter().position(|it| std::ptr::eq(it, event)).unwrap();
+    let builds = |it: &Event| it.begun <= at && it.step.sql.starts_with("CREATE UNIQUE INDEX");
+    history.events[at + 1..].iter().any(builds)
 }
