@@ -9,9 +9,11 @@
 pub mod colocation;
 pub mod shown;
 
+use catalog::objects::Column;
 pub use catalog::objects::{AUTO_SALT, REFERENCE};
 use catalog::objects::{IndexColumn, PartitionMap, Table};
 pub use catalog::rebalance::policies::SPLIT_SIZE;
+use common::collations::has_loose_field;
 
 /// A storage parameter: name and value.
 pub type Parameter = (String, String);
@@ -101,4 +103,13 @@ impl IndexShape<'_> {
         !self.unique
             || table.keeps_together(self.columns, map.into_iter().flat_map(PartitionMap::lowers))
     }
+}
+
+/// Whether a table's own key can keep these columns unique. It has the bytes of texts, so a
+/// nondeterministic collation needs an index.
+pub fn compare_bytes(columns: &[Column], attnums: &[i16]) -> bool {
+    columns.iter().filter(|column| attnums.contains(&column.attnum)).all(|column| {
+        column.collation.is_none_or(|of| of.definition().compares_bytes())
+            && !has_loose_field(column.ty)
+    })
 }

@@ -29,9 +29,9 @@ use executor::session::temporary_tables::tables_of_commit;
 use partition::key::KeyColumn;
 use schema::partition_routing::key_parts;
 use schema::schema_view::SchemaView;
+use schema::storage_parameters::compare_bytes;
 
 use crate::change::transaction::refuse_in_use;
-use crate::definition::table_builder::compare_bytes;
 use crate::dependency::{
     body_dependents, cast_dependents, remaining_callers, remaining_parts, temporary_keys,
 };

@@ -11,7 +11,6 @@ use catalog::objects::{
 };
 use catalog::placement;
 use catalog::state::CatalogState;
-use common::collations::has_loose_field;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{Oid, RelationId};
@@ -21,6 +20,7 @@ use functions::context::SessionSettings;
 use partition::hash::buckets_for;
 use partition::key::{KeyColumn, KeySchema};
 use schema::names::generated_name;
+use schema::storage_parameters::compare_bytes;
 use schema::storage_parameters::{IndexShape, colocation};
 use syntax::table::partition_clause::{Method, PartitionClause};
 
@@ -525,15 +525,6 @@ fn shape(partitioning: &Partitioning) -> String {
         .take(partitioning.columns.len())
         .map(|column| column.ty.without_typmod().to_string());
     format!("by {method} ({})", types.collect::<Vec<_>>().join(", "))
-}
-
-/// Whether a table's own key can keep these columns unique. It has the bytes of texts, so a
-/// nondeterministic collation needs an index.
-pub(crate) fn compare_bytes(columns: &[Column], attnums: &[i16]) -> bool {
-    columns.iter().filter(|column| attnums.contains(&column.attnum)).all(|column| {
-        column.collation.is_none_or(|of| of.definition().compares_bytes())
-            && !has_loose_field(column.ty)
-    })
 }
 
 pub(crate) fn sorted(attnums: &[i16]) -> Vec<i16> {

@@ -13,6 +13,7 @@ use common::sqlstate::SqlState;
 use executor::constraints::exclusion;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
+use schema::storage_parameters::compare_bytes;
 use schema::storage_parameters::{IndexShape, OF_INDEXES};
 
 use crate::change::ids::Ids;
@@ -22,7 +23,7 @@ use crate::definition::inverted::unused_warning;
 use crate::definition::partition_key::refuse_new_key;
 use crate::definition::storage_parameters::{index_partitions_max, index_placement};
 use crate::definition::table_builder::{
-    NewTable, TableBuilder, attnums, compare_bytes, included_attnums, key_schema, sorted,
+    NewTable, TableBuilder, attnums, included_attnums, key_schema, sorted,
 };
 use crate::index::build::{build, refuse_duplicates};
 use crate::lookup::context::DdlContext;

@@ -3,8 +3,9 @@
 
 use catalog::objects::Table;
 use common::error::Report;
+use schema::storage_parameters::compare_bytes;
 
-use crate::definition::table_builder::{compare_bytes, row_id};
+use crate::definition::table_builder::row_id;
 use crate::lookup::columns::attnum;
 
 /// Lets a row id identify the rows of a table if the bytes of its storage key no longer do. Returns

@@ -18,6 +18,7 @@ use types::format_settings::FormatSettings;
 use types::text::quoting::quote_ident;
 
 use super::colocation::ColocationGroups;
+use super::compare_bytes;
 use crate::storage_parameters::{
     BUCKETS, COLOCATION_GROUP, IndexShape, KEY_COLUMNS, MAINTENANCE, OF_INDEXES, OF_TABLES,
     PARTITION_BY, PARTITIONS, PARTITIONS_PER_NODE, POLICY, Parameter, SCOPE, SPLIT_AT, SPLIT_SIZE,
@@ -151,10 +152,9 @@ pub fn of_index(state: &CatalogState, table: &Table, index: &Index) -> Vec<Param
     // So may that of a key which has lost the nondeterministic collation that called for a row id.
     let needs_no_row_id = |columns: &[i16]| {
         let is_hidden = |attnum: &i16| table.column(*attnum).is_some_and(|it| it.hidden);
-        let mut collations = columns.iter().filter_map(|attnum| table.column(*attnum)?.collation);
         key_columns.iter().any(is_hidden)
             && key_columns.iter().all(|attnum| is_hidden(attnum) || columns.contains(attnum))
-            && collations.all(|it| it.definition().compares_bytes())
+            && compare_bytes(&table.columns, columns)
     };
     if index.unique
         && table.primary_key().is_some_and(|key| {
