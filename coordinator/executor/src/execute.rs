@@ -226,7 +226,7 @@ impl Routed for Running {
         self.owns_block = std::mem::replace(&mut session.statement.attempt, outer).owns_block;
         // A statement that was cancelled has left its own attempt behind.
         session.statement.attempt.restarts &= self.origin == Origin::Nested;
-        // It may have waited for a sequence that was dropped together with the default that calls it.
+        // It may have waited for a sequence that was dropped with the default that calls it.
         if result.as_ref().is_err_and(|error| error.sqlstate == SqlState::UNDEFINED_TABLE)
             && self.restarts_left > 0
             && !session.transaction.is_failed()

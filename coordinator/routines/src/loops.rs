@@ -222,7 +222,7 @@ impl Interpreter<'_> {
         held
     }
 
-    /// Lets the CALL or DO that runs next end the transaction, and lends it the open loops for that.
+    /// Lets the CALL or DO that runs next end the transaction, and lends it the open loops.
     /// Returns `false` if an exception handler, a change or a cursor is in the way.
     pub(super) fn pass_transaction(&mut self) -> bool {
         let has_cursor = self.loops.iter().any(|rows| matches!(rows, LoopRows::Cursor(_)));

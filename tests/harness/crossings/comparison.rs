@@ -217,7 +217,7 @@ impl Comparison<'_> {
         let event = &self.history.events[at];
         let is_ordered = event.step.has("ordered") || self.history.has("orders");
         let class = match (expected, &event.outcome) {
-            // An update under FOR UPDATE counts there as one of the key, and has the row read again.
+            // An update under FOR UPDATE counts there as one of the key, so the row is read again.
             (Ok(_), Ok(_))
                 if self.shares_key_after_wait(event)
                     && shown(expected) != shown(&event.outcome) =>
@@ -346,7 +346,7 @@ fn missing_wait(sessions: &mut Sessions, event: &Event, earlier: &[Event]) -> Ve
     let (kind, table) = sessions.awaited_lock(step.session);
     let what = match kind.as_str() {
         "tuple" if step.has("locks") && !is_needless_row_lock(step, earlier, &table) => "row",
-        // PostgreSQL also locks the other table of a foreign key where that has no row to do with it.
+        // PostgreSQL also locks the other table of a foreign key if no row there is concerned.
         "relation"
             if is_table_locked
                 && step.mentions(&table)

@@ -44,7 +44,7 @@ impl Refusals {
     }
 }
 
-/// Whether a step has ended while a unique index was built, which refuses duplicates from its start.
+/// Whether a step has ended during the build of a unique index, which refuses duplicates already.
 fn is_beside_unique_build(history: &History, event: &Event) -> bool {
     let at = history.events.iter().position(|it| std::ptr::eq(it, event)).unwrap();
     let builds = |it: &Event| it.begun <= at && it.step.sql.starts_with("CREATE UNIQUE INDEX");

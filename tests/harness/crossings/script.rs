@@ -120,7 +120,7 @@ impl Script {
         for text in grammar.draw("scenario", seed).split(";;").chain(["@"]) {
             let (marks, words): (Vec<&str>, Vec<&str>) =
                 text.split_whitespace().partition(|word| word.starts_with('#'));
-            let sql = words.join(" ");
+            let sql = words.join(" ").trim_end_matches([';', ' ']).to_owned();
             if sql == "@" {
                 steps.extend(interleaved(std::mem::take(&mut round), &mut random));
             } else if let Some(name) = sql.strip_prefix('@') {

@@ -185,8 +185,8 @@ impl Sessions {
         _ = Client::cancel(&self.all[session].address, self.all[session].key());
     }
 
-    /// The type and the table of the lock that a session of PostgreSQL waits for. The type is `tuple`
-    /// also while it waits for a row's holder. A check of a key takes no such lock.
+    /// The type and the table of the lock that a session of PostgreSQL waits for. The type is
+    /// `tuple` also while it waits for a row's holder. A check of a key takes no such lock.
     pub(super) fn awaited_lock(&mut self, session: usize) -> (String, String) {
         let pid = self.all[session].key().0;
         let lock = self.ask(&format!(
