@@ -1,7 +1,8 @@
 //! A cursor whose first FETCH has another role or other settings than its DECLARE or OPEN.
 //!
 //! Its query then runs again, on the snapshot of the opening. So a cursor that a SECURITY DEFINER
-//! function returns shows only what the function's caller may see.
+//! function returns shows only what the function's caller may see. A query with volatile functions
+//! must run only once, so it does not start before that FETCH.
 
 use std::sync::{Arc, Weak};
 
@@ -9,6 +10,8 @@ use batch::context::StatementContext;
 use common::datum::Datum;
 use common::error::Report;
 use compiler::bound::BoundStatement;
+use datafusion::logical_expr::Expr;
+use functions::routines::as_call;
 use logical::LogicalQuery;
 use schema::settings::Settings;
 
@@ -28,7 +31,8 @@ pub(super) struct Reopening {
     context: Arc<StatementContext>,
     /// What its stable functions read.
     snapshot: Option<Arc<HeldSnapshot>>,
-    opener: Settings,
+    /// The settings of its first run; `None` if it has to wait for its reader.
+    opener: Option<Settings>,
 }
 
 impl Reopening {
@@ -49,14 +53,23 @@ impl Reopening {
         {
             return Ok(None);
         }
+        let is_volatile = |part: &Expr| {
+            as_call(part).is_none() && part.is_volatile_node() && !functions::is_required_row(part)
+        };
+        let waits = calls_volatile(prepared) || plan.query().has_part(is_volatile);
         Ok(Some(Box::new(Self {
             prepared: Arc::clone(prepared),
             plan: plan.into_owned(),
             parameters: parameters.to_vec(),
             context: statement_context(session, &prepared.view).await?,
             snapshot: session.statement.attempt.snapshot.upgrade(),
-            opener: session.settings.clone(),
+            opener: (!waits).then(|| session.settings.clone()),
         })))
+    }
+
+    /// Whether the query must not run before the first FETCH.
+    pub(super) fn waits(&self) -> bool {
+        self.opener.is_none()
     }
 
     /// The rows for the session as it is now; `None` if it is as it was.
@@ -64,7 +77,7 @@ impl Reopening {
         &self,
         session: &mut SessionState,
     ) -> Result<Option<QueryRows>, Report> {
-        if session.settings.is_like(&self.opener) {
+        if self.opener.as_ref().is_some_and(|opener| session.settings.is_like(opener)) {
             return Ok(None);
         }
         let own = self.snapshot.as_ref().map_or_else(Weak::new, Arc::downgrade);

@@ -97,7 +97,11 @@ async fn declare(
     }
     let query = Arc::new(prepared.with_statement(BoundStatement::clone(&declare.statement)));
     let reopening = Box::pin(Reopening::of(session, &query, parameters)).await?;
-    let (rows, rest) = match rows_of(session, &query, parameters).await {
+    let first = match reopening.as_ref().is_some_and(|it| it.waits()) {
+        true => Ok((followed(None, None), None)),
+        false => rows_of(session, &query, parameters).await,
+    };
+    let (rows, rest) = match first {
         // A cheap plan computes its first rows at once. A data exception belongs to FETCH.
         Err(error)
             if error.sqlstate.as_str().starts_with("22") && !prepared.bound.calls_routines =>

@@ -29,9 +29,8 @@ pub struct Task {
 #[derive(Clone, Debug)]
 pub enum What {
     /// The row at that key references these values. `storage` is the key space that the referencing
-    /// table had when the row was written. A row that had them before has only `moved_from` another
-    /// key.
-    Referencing { storage: RelationId, row: Bytes, values: Vec<Datum>, moved_from: Option<Bytes> },
+    /// table had when the row was written. A row that `has_only_moved` had them before.
+    Referencing { storage: RelationId, row: Bytes, values: Vec<Datum>, has_only_moved: bool },
     /// These values are no longer those of a referenced row of `table`; with the new ones, when it
     /// is still there.
     Gone { table: Oid, action: ReferentialAction, old: Vec<Datum>, new: Option<Vec<Datum>> },
@@ -112,7 +111,7 @@ impl Deferred {
     /// Whether a constraint waits for nothing but rows that have got another storage key.
     pub(crate) fn follows_only_moves(&self, constraint: Oid) -> bool {
         let mut own = self.tasks.iter().filter(|task| task.constraint == constraint);
-        own.all(|task| matches!(task.what, What::Referencing { moved_from: Some(_), .. }))
+        own.all(|task| matches!(task.what, What::Referencing { has_only_moved: true, .. }))
     }
 
     /// Keeps tasks.

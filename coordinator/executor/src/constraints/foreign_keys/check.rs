@@ -11,6 +11,7 @@ use common::ids::{CatalogVersion, Oid, RelationId};
 use common::sqlstate::SqlState;
 use futures::future::BoxFuture;
 use schema::foreign_keys::CompiledKey;
+use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
 use txn::transaction::is_stale;
 use txn::transaction_block::deferred::{Task, What};
@@ -190,21 +191,24 @@ fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>,
         for key in of_table.references.iter().filter(|key| !key.definition.is_check_disabled) {
             let Some(new) = &event.new else { continue };
             let values = key.child_values(new);
-            let same = event.old.as_ref().filter(|old| key.child_values(old) == values);
+            let is_same = event.old.as_ref().is_some_and(|old| key.child_values(old) == values);
             let nulls = values.iter().filter(|value| value.is_null()).count();
             // With MATCH SIMPLE a NULL references nothing; with MATCH FULL only NULLs do.
-            if nulls == values.len() || (nulls > 0 && !key.definition.is_full) {
-                continue;
-            }
-            let moved_from = same.map(|old| target.key(old)).transpose()?;
-            if moved_from.as_ref() == Some(&event.key) {
+            if nulls == values.len()
+                || (nulls > 0 && !key.definition.is_full)
+                || (is_same && !moves(&target, &event)?)
+            {
                 continue;
             }
             let (storage, row) = (event.storage, event.key.clone());
-            add(key, What::Referencing { storage, row, values, moved_from });
+            add(key, What::Referencing { storage, row, values, has_only_moved: is_same });
         }
     }
     Ok((tasks, keys))
+}
+
+fn moves(target: &TargetTable, event: &RowEvent) -> Result<bool, Report> {
+    event.old.as_ref().map_or(Ok(false), |old| Ok(target.key(old)? != event.key))
 }
 
 fn add_gone(
@@ -289,13 +293,12 @@ async fn run(
                 let gone = gone.entry((turn, task.constraint, cause, new.is_some())).or_default();
                 gone.push(RemovedParent { number: task.number, action, canonical, old, new });
             }
-            What::Referencing { storage, row, values, moved_from } => {
+            What::Referencing { storage, row, values, .. } => {
                 referencing.entry(task.constraint).or_default().push(Reference {
                     number: task.number,
                     storage,
                     row,
                     values,
-                    moved_from,
                 });
             }
             // Triggers are no keys.
@@ -347,7 +350,6 @@ struct Reference {
     storage: RelationId,
     row: Bytes,
     values: Vec<Datum>,
-    moved_from: Option<Bytes>,
 }
 
 async fn check_references(
@@ -407,26 +409,14 @@ async fn check_references(
         return Ok(None);
     }
     for row in violating {
-        if Box::pin(is_new_orphan(session, key, &row)).await? {
+        // What was written later may have taken the row away.
+        if Box::pin(parents::still_references(session, key, (row.storage, &row.row), &row.values))
+            .await?
+        {
             return Ok(Some((row.number, unmatched(session, key, &row.values))));
         }
     }
     Ok(None)
-}
-
-/// Whether a row whose parent is missing violates its key. A later write may have taken the row
-/// away, or it may be older than a NOT VALID key and have only moved.
-async fn is_new_orphan(
-    session: &mut SessionState,
-    key: &CompiledKey,
-    row: &Reference,
-) -> Result<bool, Report> {
-    if let Some(old) = row.moved_from.as_ref().filter(|_| !key.definition.is_validated)
-        && parents::was_committed(session, key, (row.storage, old), &row.values).await?
-    {
-        return Ok(false);
-    }
-    parents::still_references(session, key, (row.storage, &row.row), &row.values).await
 }
 
 /// The violation of referencing values without a parent.

@@ -273,35 +273,9 @@ pub(super) async fn still_references(
         return Box::pin(any_references(session, key, values)).await;
     }
     let reading = session.reading(target.version, ReadAt::Newest);
-    has_values(session, (&target, &reading), key, row, values).await
-}
-
-/// Whether the row at a key references these values without the transaction's own writes.
-pub(super) async fn was_committed(
-    session: &SessionState,
-    key: &CompiledKey,
-    (storage, row): (RelationId, &Bytes),
-    values: &[Datum],
-) -> Result<bool, Report> {
-    let found = session.view().target_table(key.child, &session.expression_settings())?;
-    let Some(target) = found.filter(|it| it.table.storage == storage) else { return Ok(false) };
-    let mut reading = session.reading(target.version, ReadAt::Newest);
-    if let Some(own) = &mut reading.own {
-        own.writes.up_to = Timestamp::MIN;
-    }
-    has_values(session, (&target, &reading), key, row, values).await
-}
-
-async fn has_values(
-    session: &SessionState,
-    (target, reading): (&TargetTable, &Reading),
-    key: &CompiledKey,
-    row: &Bytes,
-    values: &[Datum],
-) -> Result<bool, Report> {
-    let locations = vec![Some(location_in(target, row.clone()))];
+    let locations = vec![Some(location_in(&target, row.clone()))];
     let found =
-        get(&session.coordinator, reading, target.table.storage, locations).await?.pop().flatten();
+        get(&session.coordinator, &reading, target.table.storage, locations).await?.pop().flatten();
     match found {
         Some(found) => Ok(key.child_values(&target.decode(&found.row)?) == values),
         None => Ok(false),
