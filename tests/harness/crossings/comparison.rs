@@ -104,6 +104,10 @@ impl Comparison<'_> {
             {
                 end = end.min(event.begun);
             }
+            // A refused step may have committed a part of its work.
+            if event.step.has("commits") && self.refusals.has(self.history, event) {
+                end = end.min(event.begun);
+            }
             if event.begun == at || event.step.has("own") {
                 continue;
             }
