@@ -319,14 +319,14 @@ impl Comparison<'_> {
                     && report.message.starts_with("insert or update")
                     && !step.has("ddl")
             }
-            // A type change drops and adds constraints. Partita keeps them, and reads their
-            // strings as the new type.
             // The check of a foreign key between arrays with different modifiers does not compile.
             "42883" if report.message.ends_with("= anyarray") => true,
             // The planner casts a constant, also if no partition can have a row.
             "22001" | "22003" => {
                 self.history.events[at].outcome.as_ref().is_ok_and(changes_nothing)
             }
+            // A type change drops and adds constraints. Partita keeps them, and reads their
+            // strings as the new type.
             "2BP01" | "42704" | "42883" if step.changes_type() => true,
             // A foreign key depends on one of several equal indexes. Partita needs any of them.
             "2BP01" => report.message.starts_with("cannot drop index"),

@@ -20,6 +20,7 @@ use catalog::objects::{Index, OnCommit, Table};
 use catalog::state::CatalogState;
 use catalog::state::changed_objects::changed_objects;
 use catalog::state::changes::Change;
+use common::collations::has_loose_field;
 use common::error::Report;
 use common::ids::Oid;
 use common::sqlstate::SqlState;
@@ -29,7 +30,6 @@ use executor::session::temporary_tables::tables_of_commit;
 use partition::key::KeyColumn;
 use schema::partition_routing::key_parts;
 use schema::schema_view::SchemaView;
-use schema::storage_parameters::compare_bytes;
 
 use crate::change::transaction::refuse_in_use;
 use crate::dependency::{
@@ -199,9 +199,8 @@ async fn encode_again(session: &mut SessionState, table: Oid) -> Result<(), Repo
         return refuse_other_hash(NewestRows::of(session).await?.session(), table).await;
     }
     rewrite(NewestRows::of(session).await?.session(), table, |_, old| {
-        let mut with_fields = old.partitioning.key_columns.clone();
-        with_fields.retain(|attnum| old.column(*attnum).is_some_and(|it| it.ty.scalar.is_row()));
-        if !compare_bytes(&old.columns, &with_fields) {
+        let mut key = old.partitioning.key_columns.iter().filter_map(|attnum| old.column(*attnum));
+        if key.any(|column| has_loose_field(column.ty)) {
             return Err(Report::unsupported(format!(
                 "a field with a nondeterministic collation in the key of table \"{}\"",
                 old.name

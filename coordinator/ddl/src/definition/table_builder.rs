@@ -20,8 +20,7 @@ use functions::context::SessionSettings;
 use partition::hash::buckets_for;
 use partition::key::{KeyColumn, KeySchema};
 use schema::names::generated_name;
-use schema::storage_parameters::compare_bytes;
-use schema::storage_parameters::{IndexShape, colocation};
+use schema::storage_parameters::{IndexShape, colocation, compare_bytes};
 use syntax::table::partition_clause::{Method, PartitionClause};
 
 use crate::change::ids::Ids;

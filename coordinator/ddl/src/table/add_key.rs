@@ -13,8 +13,7 @@ use common::sqlstate::SqlState;
 use executor::constraints::exclusion;
 use executor::session::SessionState;
 use executor::session::definer::AsOwner;
-use schema::storage_parameters::compare_bytes;
-use schema::storage_parameters::{IndexShape, OF_INDEXES};
+use schema::storage_parameters::{IndexShape, OF_INDEXES, compare_bytes};
 
 use crate::change::ids::Ids;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts, with_next_epochs};
