@@ -27,7 +27,7 @@ use crate::coordinator::Coordinator;
 use crate::exported_snapshots::Exporter;
 use crate::snapshots::Snapshot;
 use crate::transaction::{Committed, Mark, SerializableReads, Transaction, late_refusal};
-use crate::transaction_block::deferred::{Deferred, DeferredMark, Task};
+use crate::transaction_block::deferred::{Deferred, DeferredMark, Orphans, Task};
 use crate::used_tables::UsedTables;
 
 struct Savepoint {
@@ -541,9 +541,14 @@ impl TransactionBlock {
         self.0.as_ref().is_some_and(|block| block.deferred.is_about(table))
     }
 
-    /// Whether a foreign key waits for nothing but rows that have got another storage key.
-    pub fn defers_only_moves(&self, constraint: Oid) -> bool {
-        self.0.as_ref().is_some_and(|block| block.deferred.follows_only_moves(constraint))
+    /// Whether a foreign key waits for nothing but rows that have kept their reference.
+    pub fn defers_only_kept(&self, constraint: Oid) -> bool {
+        self.0.as_ref().is_some_and(|block| block.deferred.follows_only_kept(constraint))
+    }
+
+    /// Whether a check may pass over an orphan of this parent; see [`Orphans`].
+    pub fn excuses(&mut self, parent: (Oid, Option<&[u8]>), reason: Orphans) -> bool {
+        self.0.as_mut().is_some_and(|block| block.deferred.excuses(parent, reason))
     }
 
     /// Takes what waits, of these constraints or of all.

@@ -203,6 +203,8 @@ fn only_constrains(action: &TableAction) -> bool {
         action,
         TableAction::AddConstraint { .. }
             | TableAction::ValidateConstraint { .. }
+            | TableAction::AlterConstraint { .. }
+            | TableAction::Triggers { .. }
             | TableAction::SetNotNull { .. }
             | TableAction::AttachPartition { .. }
     )

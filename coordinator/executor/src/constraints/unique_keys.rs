@@ -222,7 +222,7 @@ pub async fn check(
 /// that keeps its reference and only moves, so its foreign keys are checked now too.
 pub async fn hold_now(session: &mut SessionState, table: &Table) -> Result<bool, Report> {
     let references = table.foreign_keys.iter().map(|key| key.oid);
-    let references = references.filter(|key| session.transaction.defers_only_moves(*key));
+    let references = references.filter(|key| session.transaction.defers_only_kept(*key));
     let keys = table.triggers.iter().filter(|it| it.is_of_key()).map(|it| it.oid);
     let keys: Vec<Oid> = keys.chain(references).collect();
     match run_deferred(session, Some(&keys)).await {

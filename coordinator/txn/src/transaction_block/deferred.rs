@@ -2,6 +2,7 @@
 //! that SET CONSTRAINTS gives them.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -29,8 +30,9 @@ pub struct Task {
 #[derive(Clone, Debug)]
 pub enum What {
     /// The row at that key references these values. `storage` is the key space that the referencing
-    /// table had when the row was written. A row that `has_only_moved` had them before.
-    Referencing { storage: RelationId, row: Bytes, values: Vec<Datum>, has_only_moved: bool },
+    /// table had when the row was written. A row that `is_kept` had equal values before, under
+    /// another key or in another spelling.
+    Referencing { storage: RelationId, row: Bytes, values: Vec<Datum>, is_kept: bool },
     /// These values are no longer those of a referenced row of `table`; with the new ones, when it
     /// is still there.
     Gone { table: Oid, action: ReferentialAction, old: Vec<Datum>, new: Option<Vec<Datum>> },
@@ -68,9 +70,23 @@ pub struct Deferred {
     /// Shared with the savepoints, until one of them has others.
     tasks: Arc<Vec<Task>>,
     modes: ConstraintModes,
+    /// By a short hash of the missing parent. A collision can only refuse an old orphan's change.
+    /// No rollback to a savepoint resets it.
+    orphans: HashMap<u16, Orphans>,
 }
 
-/// A position in it, to go back to.
+/// Why the checks of NOT VALID foreign keys have passed over rows without a parent. A new orphan
+/// that moves gives both reasons, one for each of its checks, so a block may use only one for each
+/// missing parent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Orphans {
+    /// They had their references before, so they may be older than the key.
+    Old,
+    /// They are no longer where they were written.
+    Gone,
+}
+
+/// A position in [`Deferred`], to go back to.
 #[derive(Clone, Debug, Default)]
 pub struct DeferredMark {
     tasks: Arc<Vec<Task>>,
@@ -108,10 +124,16 @@ impl Deferred {
         })
     }
 
-    /// Whether a constraint waits for nothing but rows that have got another storage key.
-    pub(crate) fn follows_only_moves(&self, constraint: Oid) -> bool {
+    /// Whether a constraint waits for nothing but rows that have kept their reference.
+    pub(crate) fn follows_only_kept(&self, constraint: Oid) -> bool {
         let mut own = self.tasks.iter().filter(|task| task.constraint == constraint);
-        own.all(|task| matches!(task.what, What::Referencing { has_only_moved: true, .. }))
+        own.all(|task| matches!(task.what, What::Referencing { is_kept: true, .. }))
+    }
+
+    /// Whether a check may pass over an orphan for this reason, which then excludes the other.
+    pub(crate) fn excuses(&mut self, parent: impl Hash, reason: Orphans) -> bool {
+        let [low, high, ..] = self.orphans.hasher().hash_one(parent).to_le_bytes();
+        *self.orphans.entry(u16::from_le_bytes([low, high])).or_insert(reason) == reason
     }
 
     /// Keeps tasks.

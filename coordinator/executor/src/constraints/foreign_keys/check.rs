@@ -14,7 +14,7 @@ use schema::foreign_keys::CompiledKey;
 use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
 use txn::transaction::is_stale;
-use txn::transaction_block::deferred::{Task, What};
+use txn::transaction_block::deferred::{Orphans, Task, What};
 
 use super::children::{self, RemovedParent};
 use super::parents::{self, ParentKey};
@@ -200,8 +200,9 @@ fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>,
             {
                 continue;
             }
+            let is_kept = is_same || nulls == 0 && is_respelled(key, &event, &values);
             let (storage, row) = (event.storage, event.key.clone());
-            add(key, What::Referencing { storage, row, values, has_only_moved: is_same });
+            add(key, What::Referencing { storage, row, values, is_kept });
         }
     }
     Ok((tasks, keys))
@@ -209,6 +210,14 @@ fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>,
 
 fn moves(target: &TargetTable, event: &RowEvent) -> Result<bool, Report> {
     event.old.as_ref().map_or(Ok(false), |old| Ok(target.key(old)? != event.key))
+}
+
+/// Whether a row has referenced the same parent before. A value that fails to convert has none.
+fn is_respelled(key: &CompiledKey, event: &RowEvent, values: &[Datum]) -> bool {
+    event.old.as_ref().is_some_and(|old| {
+        let parent = key.canonical_of_child(values).ok().flatten();
+        parent.is_some_and(|parent| key.references(old, &parent).unwrap_or(false))
+    })
 }
 
 fn add_gone(
@@ -293,12 +302,13 @@ async fn run(
                 let gone = gone.entry((turn, task.constraint, cause, new.is_some())).or_default();
                 gone.push(RemovedParent { number: task.number, action, canonical, old, new });
             }
-            What::Referencing { storage, row, values, .. } => {
+            What::Referencing { storage, row, values, is_kept } => {
                 referencing.entry(task.constraint).or_default().push(Reference {
                     number: task.number,
                     storage,
                     row,
                     values,
+                    is_kept,
                 });
             }
             // Triggers are no keys.
@@ -350,6 +360,7 @@ struct Reference {
     storage: RelationId,
     row: Bytes,
     values: Vec<Datum>,
+    is_kept: bool,
 }
 
 async fn check_references(
@@ -409,14 +420,30 @@ async fn check_references(
         return Ok(None);
     }
     for row in violating {
-        // What was written later may have taken the row away.
-        if Box::pin(parents::still_references(session, key, (row.storage, &row.row), &row.values))
-            .await?
-        {
+        if Box::pin(violates(session, key, &row)).await? {
             return Ok(Some((row.number, unmatched(session, key, &row.values))));
         }
     }
     Ok(None)
+}
+
+/// Whether a row whose parent is missing violates its key. A later write may have taken the row
+/// away, or it may be older than a NOT VALID key.
+async fn violates(
+    session: &mut SessionState,
+    key: &CompiledKey,
+    row: &Reference,
+) -> Result<bool, Report> {
+    let is_there =
+        parents::still_references(session, key, (row.storage, &row.row), &row.values).await?;
+    let reason = match (is_there, row.is_kept) {
+        (true, true) if !key.definition.is_validated => Orphans::Old,
+        (false, false) if !key.definition.is_validated => Orphans::Gone,
+        _ => return Ok(is_there),
+    };
+    let has_null = row.values.iter().any(Datum::is_null);
+    let parent = if has_null { None } else { key.canonical_of_child(&row.values)? };
+    Ok(!session.transaction.excuses((key.definition.oid, parent.as_deref()), reason))
 }
 
 /// The violation of referencing values without a parent.
@@ -441,9 +468,7 @@ async fn check_periods(
         }
         if let Some(missing) = &mut missing {
             missing.insert(row.row);
-        } else if parents::still_references(session, key, (row.storage, &row.row), &row.values)
-            .await?
-        {
+        } else if violates(session, key, &row).await? {
             return Ok(Some((row.number, unmatched(session, key, &row.values))));
         }
     }
