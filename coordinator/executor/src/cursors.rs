@@ -11,6 +11,7 @@
 pub(crate) mod lost_rows;
 pub mod paced;
 pub mod pinned;
+mod relocking;
 mod reopening;
 pub(crate) mod scroll;
 mod spool;
@@ -243,6 +244,13 @@ impl Cursors {
     fn keep_snapshot(&self, name: &str, snapshot: Option<Arc<Snapshot>>) {
         if let Some(entry) = self.by_name.lock().get_mut(name) {
             entry.snapshot = snapshot;
+        }
+    }
+
+    /// Makes a cursor end with a rollback to any of so many savepoints.
+    fn give_to_level(&self, name: &str, level: usize) {
+        if let Some(entry) = self.by_name.lock().get_mut(name) {
+            entry.level = entry.level.map(|own| own.max(level));
         }
     }
 

@@ -419,6 +419,13 @@ impl Settings {
         self.roles.current() == other.roles.current() && self.values == other.values
     }
 
+    /// Whether the current role and the custom settings are the same.
+    pub fn has_identity_of(&self, other: &Self) -> bool {
+        let is_custom = |(name, _): &(&String, &String)| definition(name).is_none();
+        self.roles.current() == other.roles.current()
+            && self.values.iter().filter(is_custom).eq(other.values.iter().filter(is_custom))
+    }
+
     /// Records the value of a setting that the server's configuration decides.
     pub fn set_fixed(&mut self, name: &'static str, value: String) {
         Arc::make_mut(&mut self.defaults).insert(name.to_owned(), value);

@@ -2,7 +2,8 @@
 //!
 //! Its query then runs again, on the snapshot of the opening. So a cursor that a SECURITY DEFINER
 //! function returns shows only what the function's caller may see. A query with volatile functions
-//! must run only once, so it does not start before that FETCH.
+//! must run only once, so it does not start before that FETCH. Rows are locked at the opening
+//! nevertheless ([`super::relocking`]).
 
 use std::sync::{Arc, Weak};
 
@@ -10,12 +11,11 @@ use batch::context::StatementContext;
 use common::datum::Datum;
 use common::error::Report;
 use compiler::bound::BoundStatement;
-use datafusion::logical_expr::Expr;
-use functions::routines::as_call;
 use logical::LogicalQuery;
 use schema::settings::Settings;
 
 use super::paced::{PacedRows, QueryRows, calls_volatile, followed};
+use super::relocking::{Relocking, is_volatile};
 use crate::execute::attempt::HeldSnapshot;
 use crate::prepared::Prepared;
 use crate::read::by_rows::{self, ByRows, Wanted};
@@ -31,63 +31,80 @@ pub(super) struct Reopening {
     context: Arc<StatementContext>,
     /// What its stable functions read.
     snapshot: Option<Arc<HeldSnapshot>>,
-    /// The settings of its first run; `None` if it has to wait for its reader.
-    opener: Option<Settings>,
+    opener: Settings,
+    /// Whether the query must not run before the first FETCH.
+    pub(super) waits: bool,
+    /// Whether the query calls locking queries, which it can only while its DECLARE runs.
+    is_final: bool,
+    relocking: Option<Relocking>,
 }
 
 impl Reopening {
-    /// `None` for a query whose rows do not depend on their reader, or that has locked them.
+    /// `None` for a query whose rows do not depend on their reader.
     pub(super) async fn of(
         session: &SessionState,
         prepared: &Arc<Prepared>,
         parameters: &[Datum],
+        declare: &Arc<Prepared>,
     ) -> Result<Option<Box<Self>>, Report> {
         let BoundStatement::Query { query } = &prepared.bound.statement else { return Ok(None) };
-        if !session.transaction.is_begun() || session.statement.locking.is_some() {
+        if !session.transaction.is_begun() {
             return Ok(None);
         }
         let plan = with_transition_tables(session, &query.plan);
+        let (is_final, relocking) =
+            (session.statement.locking.is_some(), Relocking::of(session, declare));
         let arguments = (prepared.bound.parameters.as_slice(), parameters);
-        if !prepared.bound.calls_routines
+        if relocking.is_none()
+            && !prepared.bound.calls_routines
             && !ByRows::of(session, prepared, &plan, arguments, Wanted::Deferred).reads_session()
         {
             return Ok(None);
         }
-        let is_volatile = |part: &Expr| {
-            as_call(part).is_none() && part.is_volatile_node() && !functions::is_required_row(part)
-        };
-        let waits = calls_volatile(prepared) || plan.query().has_part(is_volatile);
+        let waits = !is_final && (calls_volatile(prepared) || is_volatile(prepared, &plan));
         Ok(Some(Box::new(Self {
             prepared: Arc::clone(prepared),
             plan: plan.into_owned(),
             parameters: parameters.to_vec(),
             context: statement_context(session, &prepared.view).await?,
             snapshot: session.statement.attempt.snapshot.upgrade(),
-            opener: (!waits).then(|| session.settings.clone()),
+            opener: session.settings.clone(),
+            waits,
+            is_final,
+            relocking,
         })))
     }
 
-    /// Whether the query must not run before the first FETCH.
-    pub(super) fn waits(&self) -> bool {
-        self.opener.is_none()
-    }
-
-    /// The rows for the session as it is now; `None` if it is as it was.
+    /// The rows for the session as it is now; `None` if those of the opening stay.
     pub(super) async fn rows(
         &self,
         session: &mut SessionState,
+        cursor: &str,
     ) -> Result<Option<QueryRows>, Report> {
-        if self.opener.as_ref().is_some_and(|opener| session.settings.is_like(opener)) {
+        if !self.waits && session.settings.is_like(&self.opener) {
             return Ok(None);
         }
-        let own = self.snapshot.as_ref().map_or_else(Weak::new, Arc::downgrade);
-        let outer = std::mem::replace(&mut session.statement.attempt.snapshot, own);
-        let rows = Box::pin(self.run(session)).await;
-        session.statement.attempt.snapshot = outer;
-        rows.map(Some).map_err(stale_map::as_conflict)
+        let outer = session.statement.attempt.clone();
+        session.statement.attempt.snapshot =
+            self.snapshot.as_ref().map_or_else(Weak::new, Arc::downgrade);
+        let rows = Box::pin(self.run(session, cursor)).await;
+        // A locked row that has changed since the opening fails the FETCH, which cannot run again.
+        session.statement.attempt = outer;
+        rows.map_err(stale_map::as_conflict)
     }
 
-    async fn run(&self, session: &mut SessionState) -> Result<QueryRows, Report> {
+    async fn run(
+        &self,
+        session: &mut SessionState,
+        cursor: &str,
+    ) -> Result<Option<QueryRows>, Report> {
+        let plan = match &self.relocking {
+            Some(relocking) if !session.settings.has_identity_of(&self.opener) => {
+                &Box::pin(relocking.plan(session, cursor, &self.parameters)).await?
+            }
+            _ if self.is_final => return Ok(None),
+            _ => &self.plan,
+        };
         let context = Arc::new(StatementContext {
             settings: session.expression_settings(),
             lookup: Some(session.catalog_lookup(&self.prepared.view)),
@@ -96,10 +113,10 @@ impl Reopening {
         let arguments = (self.prepared.bound.parameters.as_slice(), self.parameters.as_slice());
         let may_pace = calls_volatile(&self.prepared);
         let wanted = if may_pace { Wanted::Written } else { Wanted::Deferred };
-        let mut by_rows = ByRows::of(session, &self.prepared, &self.plan, arguments, wanted);
+        let mut by_rows = ByRows::of(session, &self.prepared, plan, arguments, wanted);
         if may_pace && let Some(run) = by_rows.paced(session, &context).await? {
-            return Ok((followed(None, None), Some(PacedRows::new(session, run))));
+            return Ok(Some((followed(None, None), Some(PacedRows::new(session, run)))));
         }
-        Ok((by_rows::batches(by_rows.run(session, &context).await?.0)?, None))
+        Ok(Some((by_rows::batches(by_rows.run(session, &context).await?.0)?, None)))
     }
 }

@@ -66,7 +66,7 @@ pub fn execute<'a>(
     Box::pin(async move {
         match statement {
             BoundCursor::Declare(declare) => {
-                self::declare(session, prepared, declare, parameters).await
+                self::declare(session, prepared, declare, parameters, prepared).await
             }
             BoundCursor::Fetch { name, movement, is_move } => {
                 fetch(session, name, *movement, *is_move).await
@@ -83,11 +83,13 @@ pub fn execute<'a>(
     })
 }
 
-async fn declare(
+/// DECLARE. `prepared` has been given the rows of the locking queries that `original` has.
+pub(crate) async fn declare(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     declare: &BoundDeclare,
     parameters: &[Datum],
+    original: &Arc<Prepared>,
 ) -> Result<StatementResult, Report> {
     if session.cursors.get(&declare.name).is_some() {
         return Err(cursors::duplicate(&declare.name));
@@ -96,8 +98,8 @@ async fn declare(
         session.settings.roles().refuse_restricted("create a cursor WITH HOLD")?;
     }
     let query = Arc::new(prepared.with_statement(BoundStatement::clone(&declare.statement)));
-    let reopening = Box::pin(Reopening::of(session, &query, parameters)).await?;
-    let first = match reopening.as_ref().is_some_and(|it| it.waits()) {
+    let reopening = Box::pin(Reopening::of(session, &query, parameters, original)).await?;
+    let first = match reopening.as_ref().is_some_and(|it| it.waits) {
         true => Ok((followed(None, None), None)),
         false => rows_of(session, &query, parameters).await,
     };
@@ -252,7 +254,7 @@ async fn reopen(session: &mut SessionState, cursor: &Cursor) -> Result<(), Repor
     let Some(reopening) = cursor.rows.lock().await.reopening.take() else { return Ok(()) };
     // The rows of the opener must not remain after an error or a cancel.
     cursor.fail();
-    if let Some((first, rest)) = reopening.rows(session).await? {
+    if let Some((first, rest)) = reopening.rows(session, &cursor.name).await? {
         let mut rows = cursor.rows.lock().await;
         *rows = ScrollRows::new(first, rows.scroll(), 0).with_rest(rest);
     }

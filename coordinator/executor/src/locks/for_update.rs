@@ -38,6 +38,7 @@ use schema::isolation::concurrent_change;
 use schema::target_tree::TargetTree;
 use syntax::ast::{LockPolicy, RowLockStrength};
 
+use crate::cursors::statements;
 use crate::execute::{self, Origin, attempt};
 use crate::locks::called_locking::CalledLocking;
 use crate::locks::key_share::has_kept_keys;
@@ -183,9 +184,32 @@ async fn run(
             })
         });
     let outer = std::mem::replace(&mut session.statement.locking, called);
-    let result = Box::pin(execute::execute_bound(session, &filled, parameters)).await;
+    let result = match statements::declared(&filled) {
+        Some(declare) => {
+            Box::pin(statements::declare(session, &filled, declare, parameters, prepared)).await
+        }
+        None => Box::pin(execute::execute_bound(session, &filled, parameters)).await,
+    };
     session.statement.locking = outer;
     result
+}
+
+/// Runs the locking queries of a statement again, and gives their rows to one of its plans. None of
+/// them may be one that a plan calls.
+pub(crate) async fn with_locked_rows(
+    session: &mut SessionState,
+    prepared: &Arc<Prepared>,
+    plan: &LogicalQuery,
+    parameters: &[Datum],
+) -> Result<LogicalQuery, Report> {
+    let mut results: Vec<GivenRows> = Vec::new();
+    let memory = Reservation::new(PURPOSE);
+    for locking in &prepared.bound.locking {
+        let batches = locked_rows(session, prepared, locking, parameters, &results).await?;
+        memory.grow(batches.iter().map(total_bytes).sum())?;
+        results.push(batches.into());
+    }
+    Ok(filled(plan, &results))
 }
 
 /// The result of a statement that is nothing but its last locking query.
