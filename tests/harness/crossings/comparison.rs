@@ -9,19 +9,23 @@
 
 use super::Failure;
 use super::catalog_checks::{CatalogChecks, Contents};
-use super::history::{Event, History, Isolation, Transaction, Wait, comparable_rows, shown};
+use super::history::{
+    Event, History, Isolation, Transaction, Wait, comparable_rows, open_steps, shown,
+};
+use super::quirks::{
+    has_two_faults, is_needless_row_lock, is_own_limit, is_row_error, shares_key_after_wait,
+    shows_rewrite,
+};
 use super::refusals::Refusals;
 use super::script::Step;
 use super::servers::Server;
 use super::sessions::{Outcome, Progress, STEP_LIMIT, Sessions};
-use crate::client::{Answer, Report};
+use crate::client::Report;
 
 /// A history is compared up to this many waits, each of which doubles the orders.
 const WAITS_MAX: usize = 3;
 /// How many serial orders are tried.
 const ORDERS_MAX: usize = 30;
-/// The classes of errors that a row causes. The order of rows decides which of them comes first.
-const ROW_ERRORS: [&str; 6] = ["21", "22", "23", "27", "44", "P0"];
 
 /// The result of a comparison.
 #[derive(Debug)]
@@ -221,9 +225,8 @@ impl Comparison<'_> {
         let event = &self.history.events[at];
         let is_ordered = event.step.has("ordered") || self.history.has("orders");
         let class = match (expected, &event.outcome) {
-            // An update under FOR UPDATE counts there as one of the key, so the row is read again.
             (Ok(_), Ok(_))
-                if self.shares_key_after_wait(event)
+                if shares_key_after_wait(self.history, event)
                     && shown(expected) != shown(&event.outcome) =>
             {
                 return Verdict::Open;
@@ -250,7 +253,7 @@ impl Comparison<'_> {
             {
                 return Verdict::Equal;
             }
-            (Err(report), _) if self.is_own_limit(at, report) => return Verdict::Open,
+            (Err(report), _) if is_own_limit(self.history, at, report) => return Verdict::Open,
             (Err(report), Ok(_)) | (Ok(_), Err(report)) if is_ordered && is_row_error(report) => {
                 return Verdict::Open;
             }
@@ -265,74 +268,6 @@ impl Comparison<'_> {
             shown(&event.outcome)
         );
         Verdict::Different(Failure::new(format!("{}: {class}", event.step.kind()), detail))
-    }
-
-    fn shares_key_after_wait(&self, event: &Event) -> bool {
-        let others = open_steps(&self.history.events[..event.begun], &event.step);
-        event.wait == Wait::Blocked
-            && event.step.sql.contains("FOR KEY SHARE")
-            && others.iter().any(|it| it.sql.contains("FOR UPDATE"))
-    }
-
-    /// Whether PostgreSQL's error follows from its implementation, so that a step may succeed
-    /// elsewhere. A write conflict may also be reported later, as long as the step does not last.
-    fn is_own_limit(&self, at: usize, report: &Report) -> bool {
-        let step = &self.history.events[at].step;
-        let has_run = |words| self.history.events.iter().any(|it| it.step.sql.contains(words));
-        let updates_parent =
-            || report.message.starts_with("update or") && !step.sql.contains("DELETE");
-        let mut texts = report.context.iter().chain([&step.sql]);
-        match report.code.as_str() {
-            // An update under FOR UPDATE counts there as one of the key, whatever it has changed.
-            "40001" if texts.any(|text| text.contains("FOR KEY SHARE")) => true,
-            "40001" if report.message.contains("due to concurrent") => {
-                !self.history.committed().iter().any(|it| it.events.contains(&at))
-            }
-            // Partita also takes a foreign key between arrays of different numbers.
-            "42804" if report.detail.as_ref().is_some_and(|it| it.ends_with("[].")) => {
-                report.message.starts_with("foreign key constraint")
-            }
-            // PL/pgSQL has kept a plan from before the type of a trigger's column changed.
-            "42804" => report.message.contains("does not match that when preparing the plan"),
-            // A bound is a constant of the key's domain, and Partita's is one of the base type.
-            "23514" => step.sql.contains("FOR VALUES") && report.message.contains("for domain"),
-            // PostgreSQL stops at the first arbiter that has a conflict, and has its own order.
-            "55000" => report.message.contains("deferrable unique constraints"),
-            // It meets a duplicate whose check is deferred, and Partita leaves that to the commit.
-            "23505" => step.sql.starts_with("REINDEX") && has_run("DEFERRABLE"),
-            // Any table may reference one that is not logged, because Partita logs them all.
-            "42P16" => report.message.contains("to unlogged"),
-            // Partita takes this, as PostgreSQL 18 does.
-            "42809" => report.message.starts_with("cannot add NOT VALID foreign key"),
-            // A label that is stored in a row is rolled back together with that row.
-            "55P04" => step.sql.starts_with("INSERT") || step.sql.starts_with("COPY"),
-            // A type change adds a child's constraint again, beside one that is NOT VALID.
-            "42P17" => report.message.contains("conflicts with NOT VALID"),
-            // NaN has a sign there, and so two spellings.
-            "23503" if has_run("'-NaN'") && has_run("UPDATE RESTRICT") && updates_parent() => true,
-            // Each second update of a row in a transaction checks its unchanged reference.
-            "23503" => {
-                let is_second = self.history.events[at].status != 'I' || step.sql.starts_with("DO");
-                is_second
-                    && !step.sql.contains("INSERT")
-                    && self.history.has("unvalidated")
-                    && report.message.starts_with("insert or update")
-                    && !step.has("ddl")
-            }
-            // The check of a foreign key between arrays with different modifiers does not compile.
-            "42883" if report.message.ends_with("= anyarray") => true,
-            // The planner casts a constant, also if no partition can have a row.
-            "22001" | "22003" => {
-                self.history.events[at].outcome.as_ref().is_ok_and(changes_nothing)
-            }
-            // A type change drops and adds constraints. Partita keeps them, and reads their
-            // strings as the new type.
-            "2BP01" | "42704" | "42883" if step.changes_type() => true,
-            // A foreign key depends on one of several equal indexes. Partita needs any of them.
-            "2BP01" => report.message.starts_with("cannot drop index"),
-            "0A000" | "40001" | "40P01" | "54000" | "55006" | "XX000" => true,
-            _ => false,
-        }
     }
 }
 
@@ -362,46 +297,6 @@ fn missing_wait(sessions: &mut Sessions, event: &Event, earlier: &[Event]) -> Ve
     };
     let class = format!("{}: does not wait for a locked {what}", step.kind());
     Verdict::Different(Failure::new(class, step.to_string()))
-}
-
-/// Whether a wait for a row of `table` may follow from a lock that only PostgreSQL takes.
-fn is_needless_row_lock(step: &Step, earlier: &[Event], table: &str) -> bool {
-    let has_run = |words: &str| earlier.iter().any(|it| it.step.sql.contains(words));
-    let others = open_steps(earlier, step);
-    let own = earlier.iter().rev().filter(|it| it.step.session == step.session);
-    let own: Vec<&Step> =
-        own.take_while(|it| it.status != 'I').map(|it| &it.step).chain([step]).collect();
-    // Before a trigger, it locks a row for all keys that are assigned, changed or not.
-    let shares_key = others.iter().chain([&step]).any(|it| it.sql.contains("FOR KEY SHARE"));
-    // Its second update of a row also locks what the row has referenced all along.
-    let updates_twice = |steps: &[&Step]| {
-        let may_repeat = |it: &&Step| it.sql.contains("generate_series") || it.sql.contains("; ");
-        let has_cause =
-            |it: &&Step| it.sql.contains("INSERT") || it.mentions(table) && !it.has("reads");
-        (steps.iter().filter(|it| it.has("adds")).count() > 1 || steps.iter().any(may_repeat))
-            && !steps.iter().any(has_cause)
-    };
-    shares_key && has_run(" BEFORE ")
-        || has_run("REFERENCES") && (updates_twice(&others) || updates_twice(&own))
-}
-
-/// Whether the last of these events is a rewrite, or commits one.
-fn shows_rewrite(events: &[Event]) -> bool {
-    let Some((last, earlier)) = events.split_last() else { return false };
-    let own = earlier.iter().rev().filter(|it| it.step.session == last.step.session);
-    let mut block = own.take_while(|it| it.status != 'I');
-    last.step.has("rewrites")
-        || last.step.sql == "COMMIT" && block.any(|it| it.step.has("rewrites"))
-}
-
-/// The steps of the transactions that other sessions have open when `step` follows some events.
-fn open_steps<'e>(earlier: &'e [Event], step: &Step) -> Vec<&'e Step> {
-    let mut open: Vec<&Step> = Vec::new();
-    for other in earlier.iter().filter(|other| other.step.session != step.session) {
-        open.push(&other.step);
-        open.retain(|it| it.session != other.step.session || other.status != 'I');
-    }
-    open
 }
 
 /// Collects the orders that begin with `start`, and in which no transaction comes before one that
@@ -443,19 +338,4 @@ pub(super) fn gist(report: &Report) -> String {
     let is_plain = |word: &&str| word.chars().all(|letter| letter.is_ascii_alphabetic());
     let words = report.message.split(' ').filter(is_plain).filter(|word| word.len() > 1).take(6);
     format!("{} {}", report.code, words.collect::<Vec<_>>().join(" "))
-}
-
-fn changes_nothing(answer: &Answer) -> bool {
-    answer.tag == "UPDATE 0"
-}
-
-fn is_row_error(report: &Report) -> bool {
-    ROW_ERRORS.iter().any(|it| report.code.starts_with(it))
-}
-
-/// Whether a schema change has two faults, which the servers have met in different orders.
-fn has_two_faults(step: &Step, reports: [&Report; 2]) -> bool {
-    let is_mistyped = |report: &Report| matches!(report.code.as_str(), "42804" | "42883");
-    step.has("ddl") && reports.into_iter().any(is_row_error)
-        || step.changes_type() && reports.into_iter().all(is_mistyped)
 }

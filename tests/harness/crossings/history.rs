@@ -161,6 +161,16 @@ impl fmt::Display for History {
     }
 }
 
+/// The steps of the transactions that other sessions have open when `step` follows some events.
+pub(super) fn open_steps<'e>(earlier: &'e [Event], step: &Step) -> Vec<&'e Step> {
+    let mut open: Vec<&Step> = Vec::new();
+    for other in earlier.iter().filter(|other| other.step.session != step.session) {
+        open.push(&other.step);
+        open.retain(|it| it.session != other.step.session || other.status != 'I');
+    }
+    open
+}
+
 /// The rows of an answer as a multiset, without the values of sequences.
 pub(super) fn comparable_rows(answer: &Answer) -> Vec<Vec<Option<&str>>> {
     let drawn = column_position(answer, DRAWN_COLUMN);

@@ -1,0 +1,130 @@
+//! PostgreSQL's errors, locks and results that follow only from its implementation. The comparison
+//! ends at them, or accepts the difference.
+
+use super::history::{Event, History, Wait, open_steps};
+use super::script::Step;
+use crate::client::{Answer, Report};
+
+/// The classes of errors that a row causes. The order of rows decides which of them comes first.
+const ROW_ERRORS: [&str; 6] = ["21", "22", "23", "27", "44", "P0"];
+
+/// An update under FOR UPDATE counts there as one of the key, so a waiter reads the row again.
+pub(super) fn shares_key_after_wait(history: &History, event: &Event) -> bool {
+    let others = open_steps(&history.events[..event.begun], &event.step);
+    event.wait == Wait::Blocked
+        && event.step.sql.contains("FOR KEY SHARE")
+        && others.iter().any(|it| it.sql.contains("FOR UPDATE"))
+}
+
+/// Whether PostgreSQL's error follows from its implementation, so that a step may succeed
+/// elsewhere. A write conflict may also be reported later, as long as the step does not last.
+pub(super) fn is_own_limit(history: &History, at: usize, report: &Report) -> bool {
+    let step = &history.events[at].step;
+    let has_run = |words| history.events.iter().any(|it| it.step.sql.contains(words));
+    let updates_parent = || report.message.starts_with("update or") && !step.sql.contains("DELETE");
+    let mut texts = report.context.iter().chain([&step.sql]);
+    match report.code.as_str() {
+        // An update under FOR UPDATE counts there as one of the key, whatever it has changed.
+        "40001" if texts.any(|text| text.contains("FOR KEY SHARE")) => true,
+        "40001" if report.message.contains("due to concurrent") => {
+            !history.committed().iter().any(|it| it.events.contains(&at))
+        }
+        // Partita also takes a foreign key between arrays of different numbers.
+        "42804" if report.detail.as_ref().is_some_and(|it| it.ends_with("[].")) => {
+            report.message.starts_with("foreign key constraint")
+        }
+        // PL/pgSQL has kept a plan from before the type of a trigger's column changed.
+        "42804" => report.message.contains("does not match that when preparing the plan"),
+        // A bound is a constant of the key's domain, and Partita's is one of the base type.
+        "23514" => step.sql.contains("FOR VALUES") && report.message.contains("for domain"),
+        // PostgreSQL stops at the first arbiter that has a conflict, and has its own order.
+        "55000" => report.message.contains("deferrable unique constraints"),
+        // It meets a duplicate whose check is deferred, and Partita leaves that to the commit.
+        "23505" => step.sql.starts_with("REINDEX") && has_run("DEFERRABLE"),
+        // A conflict that a later row of the upsert resolves is none in Partita.
+        "23P01" => step.sql.contains("DO UPDATE") && step.sql.contains("), ("),
+        // Any table may reference one that is not logged, because Partita logs them all.
+        "42P16" => report.message.contains("to unlogged"),
+        // Partita takes this, as PostgreSQL 18 does.
+        "42809" => report.message.starts_with("cannot add NOT VALID foreign key"),
+        // A label that is stored in a row is rolled back together with that row.
+        "55P04" => step.sql.starts_with("INSERT") || step.sql.starts_with("COPY"),
+        // A type change adds a child's constraint again, beside one that is NOT VALID.
+        "42P17" => report.message.contains("conflicts with NOT VALID"),
+        // NaN has a sign there, and so two spellings.
+        "23503" if has_run("'-NaN'") && has_run("UPDATE RESTRICT") && updates_parent() => true,
+        // Each second update of a row in a transaction checks its unchanged reference.
+        "23503" => {
+            let is_second = history.events[at].status != 'I' || step.sql.starts_with("DO");
+            is_second
+                && !step.sql.contains("INSERT")
+                && history.has("unvalidated")
+                && report.message.starts_with("insert or update")
+                && !step.has("ddl")
+        }
+        // The check of a foreign key between arrays with different modifiers does not compile.
+        "42883" if report.message.ends_with("= anyarray") => true,
+        // The planner casts a constant, also if no partition can have a row.
+        "22001" | "22003" => history.events[at].outcome.as_ref().is_ok_and(changes_nothing),
+        // A type change drops and adds constraints. Partita keeps them, and reads their
+        // strings as the new type.
+        "2BP01" | "42704" | "42883" if step.changes_type() => true,
+        // A foreign key depends on one of several equal indexes. Partita needs any of them.
+        "2BP01" => report.message.starts_with("cannot drop index"),
+        "0A000" | "40001" | "40P01" | "54000" | "55006" | "XX000" => true,
+        _ => false,
+    }
+}
+
+/// Whether a wait for a row of `table` may follow from a lock that only PostgreSQL takes.
+pub(super) fn is_needless_row_lock(step: &Step, earlier: &[Event], table: &str) -> bool {
+    let has_run = |words: &str| earlier.iter().any(|it| it.step.sql.contains(words));
+    let others = open_steps(earlier, step);
+    let own = earlier.iter().rev().filter(|it| it.step.session == step.session);
+    let own: Vec<&Step> =
+        own.take_while(|it| it.status != 'I').map(|it| &it.step).chain([step]).collect();
+    // Before a trigger, it locks a row for all keys that are assigned, changed or not.
+    let is_only_referenced =
+        has_run(&format!("REFERENCES {} ", table.split('_').next().unwrap_or(table)))
+            && earlier.iter().any(|it| it.step.sql.contains(" BEFORE ") && it.step.mentions(table))
+            && step.has("adds")
+            && !others.iter().any(|it| it.mentions(table) && !it.has("reads"));
+    let shares_key = is_only_referenced
+        || others.iter().chain([&step]).any(|it| it.sql.contains("FOR KEY SHARE"));
+    // Its second update of a row also locks what the row has referenced all along.
+    let updates_twice = |steps: &[&Step]| {
+        let may_repeat = |it: &&Step| {
+            ["generate_series", "; ", "touch("].iter().any(|words| it.sql.contains(words))
+        };
+        let has_cause =
+            |it: &&Step| it.sql.contains("INSERT") || it.mentions(table) && !it.has("reads");
+        (steps.iter().filter(|it| it.has("adds")).count() > 1 || steps.iter().any(may_repeat))
+            && !steps.iter().any(has_cause)
+    };
+    shares_key && has_run(" BEFORE ")
+        || has_run("REFERENCES") && (updates_twice(&others) || updates_twice(&own))
+}
+
+/// Whether the last of these events is a rewrite, or commits one.
+pub(super) fn shows_rewrite(events: &[Event]) -> bool {
+    let Some((last, earlier)) = events.split_last() else { return false };
+    let own = earlier.iter().rev().filter(|it| it.step.session == last.step.session);
+    let mut block = own.take_while(|it| it.status != 'I');
+    last.step.has("rewrites")
+        || last.step.sql == "COMMIT" && block.any(|it| it.step.has("rewrites"))
+}
+
+fn changes_nothing(answer: &Answer) -> bool {
+    answer.tag == "UPDATE 0"
+}
+
+pub(super) fn is_row_error(report: &Report) -> bool {
+    ROW_ERRORS.iter().any(|it| report.code.starts_with(it))
+}
+
+/// Whether a schema change has two faults, which the servers have met in different orders.
+pub(super) fn has_two_faults(step: &Step, reports: [&Report; 2]) -> bool {
+    let is_mistyped = |report: &Report| matches!(report.code.as_str(), "42804" | "42883");
+    step.has("ddl") && reports.into_iter().any(is_row_error)
+        || step.changes_type() && reports.into_iter().all(is_mistyped)
+}
