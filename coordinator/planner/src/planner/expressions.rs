@@ -48,10 +48,13 @@ impl Planner<'_> {
         Expression::value(expr, &self.slots, self.estimator.props)
     }
 
-    /// PostgreSQL reports the error of a constant whether there are rows or not.
+    /// PostgreSQL reports the error of a constant whether there are rows or not. It checks a domain
+    /// only for a row.
     fn check_constants(&self, expr: &Expr) -> Result<()> {
         let check = |part: &Expr| {
-            if is_foldable(part) {
+            let checks_domain =
+                matches!(part, Expr::ScalarFunction(it) if it.name() == "in_domain");
+            if is_foldable(part) && !checks_domain {
                 computed(part, self.estimator.props)?;
             }
             Ok(TreeNodeRecursion::Continue)
