@@ -354,7 +354,7 @@ impl Prepared {
         accesses.filter(|access| access.kind != AccessKind::Insert).map(|access| access.relation)
     }
 
-    /// Whether a schema change may lead it to other tables.
+    /// Whether a schema change may lead it to other tables or rows.
     pub(crate) fn may_read_by(&self, change: &Change) -> bool {
         let Accesses { relations, routines, .. } = &self.bound.accesses;
         let is_used = |oid: Oid| relations.iter().any(|access| access.relation == oid);
@@ -366,6 +366,10 @@ impl Prepared {
                     || !table.parents.is_empty() && self.read_relations().any(has_children)
             }
             Change::PutView(view) => is_used(view.oid),
+            Change::DropTable(oid) | Change::DropView(oid) => is_used(*oid),
+            Change::PutRule(rule) => is_used(rule.relation),
+            // A dropped rule or policy does not name its table, and a role's rights reach any.
+            Change::DropRule(_) | Change::OfRoles(_) => true,
             Change::PutRoutine(routine) => routines.contains(&routine.oid),
             _ => false,
         }

@@ -33,6 +33,25 @@ fn a_new_snapshot_is_read_through_the_new_schema() {
     }
 }
 
+/// The writer waits for a row of the child, and gets it before the catalog has the parent's rule.
+/// That is a race, so it is repeated.
+#[test]
+fn a_new_snapshot_is_written_through_the_new_rules() {
+    let (_directory, partita) = start(3);
+    let (mut waiter, mut other) = (connect(partita.address()), connect(partita.address()));
+    let tables = "create table t (a int); create table c () inherits (t); \
+                  create table log (a int); insert into c values (1)";
+    other.execute_all(tables).unwrap();
+    let rule = "create rule r as on update to t do also insert into log values (old.a)";
+    for round in 1..=20 {
+        other.execute_all("begin; update c set a = a + 1").unwrap();
+        let update = "update t set a = a + 1";
+        assert_eq!(waiting_for(&mut waiter, update, &mut other, &[rule, "commit"]), "00000");
+        assert_eq!(number(&mut waiter, "select count(*) from log"), round);
+        run(&mut other, "drop rule r on t");
+    }
+}
+
 #[test]
 fn literals_are_read_as_the_new_type() {
     let (_directory, partita) = start(1);
