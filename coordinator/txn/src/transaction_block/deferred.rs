@@ -42,6 +42,8 @@ pub enum What {
 
 /// Checks that a transaction may defer.
 const DEFERRED_MAX: usize = 5_000_000;
+/// Beyond so many missing parents in a transaction, an old orphan is checked like a new one.
+const MISSING_PARENTS_MAX: usize = 1_000_000;
 
 /// What SET CONSTRAINTS has said in this transaction.
 #[derive(Clone, Debug, Default)]
@@ -70,9 +72,8 @@ pub struct Deferred {
     /// Shared with the savepoints, until one of them has others.
     tasks: Arc<Vec<Task>>,
     modes: ConstraintModes,
-    /// By a short hash of the missing parent. A collision can only refuse an old orphan's change.
-    /// No rollback to a savepoint resets it.
-    orphans: HashMap<u16, Orphans>,
+    /// By the hash of the missing parent. No rollback to a savepoint resets it.
+    orphans: HashMap<u64, Orphans>,
 }
 
 /// Why the checks of NOT VALID foreign keys have passed over rows without a parent. A new orphan
@@ -82,7 +83,7 @@ pub struct Deferred {
 pub enum Orphans {
     /// They had their references before, so they may be older than the key.
     Old,
-    /// They are no longer where they were written.
+    /// They are no longer where they were written, or the transaction has removed their parent.
     Gone,
 }
 
@@ -132,8 +133,11 @@ impl Deferred {
 
     /// Whether a check may pass over an orphan for this reason, which then excludes the other.
     pub(crate) fn excuses(&mut self, parent: impl Hash, reason: Orphans) -> bool {
-        let [low, high, ..] = self.orphans.hasher().hash_one(parent).to_le_bytes();
-        *self.orphans.entry(u16::from_le_bytes([low, high])).or_insert(reason) == reason
+        let hash = self.orphans.hasher().hash_one(parent);
+        if self.orphans.len() >= MISSING_PARENTS_MAX && !self.orphans.contains_key(&hash) {
+            return reason == Orphans::Gone;
+        }
+        *self.orphans.entry(hash).or_insert(reason) == reason
     }
 
     /// Keeps tasks.

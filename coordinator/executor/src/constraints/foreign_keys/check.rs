@@ -295,6 +295,10 @@ async fn run(
         match task.what {
             What::Gone { action, old, new, .. } => {
                 let canonical = key.canonical(&old)?;
+                if !key.definition.is_validated {
+                    // A child that a trigger keeps from following this parent is no old orphan.
+                    session.transaction.excuses((task.constraint, Some(&canonical)), Orphans::Gone);
+                }
                 // A row is deleted only once, so all deletions of a round go together.
                 let cause =
                     new.as_ref().map_or(0, |_| ends.partition_point(|end| *end <= task.number));
@@ -437,12 +441,14 @@ async fn violates(
     let is_there =
         parents::still_references(session, key, (row.storage, &row.row), &row.values).await?;
     let reason = match (is_there, row.is_kept) {
-        (true, true) if !key.definition.is_validated => Orphans::Old,
-        (false, false) if !key.definition.is_validated => Orphans::Gone,
+        _ if key.definition.is_validated || row.values.iter().any(Datum::is_null) => {
+            return Ok(is_there);
+        }
+        (true, true) => Orphans::Old,
+        (false, false) => Orphans::Gone,
         _ => return Ok(is_there),
     };
-    let has_null = row.values.iter().any(Datum::is_null);
-    let parent = if has_null { None } else { key.canonical_of_child(&row.values)? };
+    let parent = key.canonical_of_child(&row.values)?;
     Ok(!session.transaction.excuses((key.definition.oid, parent.as_deref()), reason))
 }
 
