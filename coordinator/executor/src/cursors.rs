@@ -11,7 +11,7 @@
 pub(crate) mod lost_rows;
 pub mod paced;
 pub mod pinned;
-mod relocking;
+pub(crate) mod relocking;
 mod reopening;
 pub(crate) mod scroll;
 mod spool;

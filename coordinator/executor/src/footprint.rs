@@ -47,7 +47,7 @@ impl Footprint {
     }
 }
 
-fn is_writing_call(expr: &Expr) -> bool {
+pub(crate) fn is_writing_call(expr: &Expr) -> bool {
     matches!(expr, Expr::ScalarFunction(call)
         if WRITING_FUNCTIONS.iter().any(|name| call.name().starts_with(name)))
 }

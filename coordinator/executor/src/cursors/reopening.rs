@@ -15,7 +15,7 @@ use logical::LogicalQuery;
 use schema::settings::Settings;
 
 use super::paced::{PacedRows, QueryRows, calls_volatile, followed};
-use super::relocking::{Relocking, is_volatile};
+use super::relocking::{Relocking, depends_on_session, is_volatile};
 use crate::execute::attempt::HeldSnapshot;
 use crate::prepared::Prepared;
 use crate::read::by_rows::{self, ByRows, Wanted};
@@ -45,22 +45,17 @@ impl Reopening {
         session: &SessionState,
         prepared: &Arc<Prepared>,
         parameters: &[Datum],
-        declare: &Arc<Prepared>,
+        relocking: Option<Relocking>,
     ) -> Result<Option<Box<Self>>, Report> {
         let BoundStatement::Query { query } = &prepared.bound.statement else { return Ok(None) };
         if !session.transaction.is_begun() {
             return Ok(None);
         }
         let plan = with_transition_tables(session, &query.plan);
-        let (is_final, relocking) =
-            (session.statement.locking.is_some(), Relocking::of(session, declare));
-        let arguments = (prepared.bound.parameters.as_slice(), parameters);
-        if relocking.is_none()
-            && !prepared.bound.calls_routines
-            && !ByRows::of(session, prepared, &plan, arguments, Wanted::Deferred).reads_session()
-        {
+        if relocking.is_none() && !depends_on_session(session, prepared, &plan) {
             return Ok(None);
         }
+        let is_final = session.statement.locking.is_some();
         let waits = !is_final && (calls_volatile(prepared) || is_volatile(prepared, &plan));
         Ok(Some(Box::new(Self {
             prepared: Arc::clone(prepared),
@@ -99,7 +94,7 @@ impl Reopening {
         cursor: &str,
     ) -> Result<Option<QueryRows>, Report> {
         let plan = match &self.relocking {
-            Some(relocking) if !session.settings.has_identity_of(&self.opener) => {
+            Some(relocking) if relocking.is_due(&self.opener, &session.settings) => {
                 &Box::pin(relocking.plan(session, cursor, &self.parameters)).await?
             }
             _ if self.is_final => return Ok(None),

@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use syntax::statement::cursor::Movement;
 
 use crate::cursors::paced::{PacedRows, QueryRows, followed};
+use crate::cursors::relocking::Relocking;
 use crate::cursors::reopening::Reopening;
 use crate::cursors::{self, Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows, missing};
 use crate::execute::execute_by_plan;
@@ -66,7 +67,7 @@ pub fn execute<'a>(
     Box::pin(async move {
         match statement {
             BoundCursor::Declare(declare) => {
-                self::declare(session, prepared, declare, parameters, prepared).await
+                self::declare(session, prepared, declare, parameters, None).await
             }
             BoundCursor::Fetch { name, movement, is_move } => {
                 fetch(session, name, *movement, *is_move).await
@@ -83,13 +84,13 @@ pub fn execute<'a>(
     })
 }
 
-/// DECLARE. `prepared` has been given the rows of the locking queries that `original` has.
+/// Runs a DECLARE that has been given the rows of its locking queries.
 pub(crate) async fn declare(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     declare: &BoundDeclare,
     parameters: &[Datum],
-    original: &Arc<Prepared>,
+    relocking: Option<Relocking>,
 ) -> Result<StatementResult, Report> {
     if session.cursors.get(&declare.name).is_some() {
         return Err(cursors::duplicate(&declare.name));
@@ -98,7 +99,7 @@ pub(crate) async fn declare(
         session.settings.roles().refuse_restricted("create a cursor WITH HOLD")?;
     }
     let query = Arc::new(prepared.with_statement(BoundStatement::clone(&declare.statement)));
-    let reopening = Box::pin(Reopening::of(session, &query, parameters, original)).await?;
+    let reopening = Box::pin(Reopening::of(session, &query, parameters, relocking)).await?;
     let first = match reopening.as_ref().is_some_and(|it| it.waits) {
         true => Ok((followed(None, None), None)),
         false => rows_of(session, &query, parameters).await,

@@ -69,7 +69,8 @@ pub(crate) async fn call(
     let prepared = Arc::new(statement.prepared.without_plans());
     let mut rows = Vec::new();
     for batch in
-        locked_rows(session, &prepared, &query, &statement.parameters, &statement.before).await?
+        locked_rows(session, &prepared, &query, &statement.parameters, &statement.before, None)
+            .await?
     {
         batch_rows(&batch, &query.types, &mut rows)?;
     }

@@ -13,6 +13,7 @@
 //! Outside of a block the statement runs in a transaction of its own, which holds the locks until
 //! it ends.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -38,6 +39,7 @@ use schema::isolation::concurrent_change;
 use schema::target_tree::TargetTree;
 use syntax::ast::{LockPolicy, RowLockStrength};
 
+use crate::cursors::relocking::Relocking;
 use crate::cursors::statements;
 use crate::execute::{self, Origin, attempt};
 use crate::locks::called_locking::CalledLocking;
@@ -55,7 +57,7 @@ use crate::session::SessionState;
 const ROWS_AT_ONCE: usize = 10_000;
 /// What the query of a LIMIT or OFFSET may give: one number.
 const COUNT_BYTES_MAX: usize = 1 << 20;
-const PURPOSE: &str = "the rows of a locking query";
+pub(crate) const PURPOSE: &str = "the rows of a locking query";
 /// With SKIP LOCKED so many rows are looked at beside those that are wanted, in one pass after the
 /// other, before the rest is.
 const SPARE: &[usize] = &[0, LOOK_AHEAD, 256];
@@ -155,11 +157,12 @@ async fn run(
         return Box::pin(execute::execute_once(session, &around, &values, origin)).await;
     }
     let mut results: Vec<GivenRows> = Vec::with_capacity(prepared.bound.locking.len());
+    let mut of_cursor = statements::declared(prepared).map(|_| Vec::new());
     let memory = Reservation::new(PURPOSE);
     for locking in &prepared.bound.locking {
         let batches = match locking.called_with {
             Some(_) => Vec::new(),
-            None => locked_rows(session, prepared, locking, parameters, &results).await?,
+            None => locked_rows(session, prepared, locking, parameters, &results, None).await?,
         };
         memory.grow(batches.iter().map(total_bytes).sum())?;
         if let BoundStatement::Query { query, .. } = &prepared.bound.statement
@@ -167,6 +170,7 @@ async fn run(
         {
             return as_result(prepared, batches);
         }
+        of_cursor.iter_mut().for_each(|all| all.push(batches.clone()));
         results.push(batches.into());
     }
     let mut statement = prepared.bound.statement.clone();
@@ -184,32 +188,15 @@ async fn run(
             })
         });
     let outer = std::mem::replace(&mut session.statement.locking, called);
-    let result = match statements::declared(&filled) {
-        Some(declare) => {
-            Box::pin(statements::declare(session, &filled, declare, parameters, prepared)).await
+    let result = match statements::declared(&filled).zip(of_cursor) {
+        Some((declare, locked)) => {
+            let relocking = Relocking::of(session, prepared, locked);
+            Box::pin(statements::declare(session, &filled, declare, parameters, relocking)).await
         }
         None => Box::pin(execute::execute_bound(session, &filled, parameters)).await,
     };
     session.statement.locking = outer;
     result
-}
-
-/// Runs the locking queries of a statement again, and gives their rows to one of its plans. None of
-/// them may be one that a plan calls.
-pub(crate) async fn with_locked_rows(
-    session: &mut SessionState,
-    prepared: &Arc<Prepared>,
-    plan: &LogicalQuery,
-    parameters: &[Datum],
-) -> Result<LogicalQuery, Report> {
-    let mut results: Vec<GivenRows> = Vec::new();
-    let memory = Reservation::new(PURPOSE);
-    for locking in &prepared.bound.locking {
-        let batches = locked_rows(session, prepared, locking, parameters, &results).await?;
-        memory.grow(batches.iter().map(total_bytes).sum())?;
-        results.push(batches.into());
-    }
-    Ok(filled(plan, &results))
 }
 
 /// The result of a statement that is nothing but its last locking query.
@@ -226,16 +213,22 @@ fn as_result(prepared: &Prepared, batches: Vec<RecordBatch>) -> Result<Statement
     })
 }
 
-/// Carries out one locking query; `before` has the rows of those that have run.
-pub(super) async fn locked_rows(
+/// Locked rows: the position of the lock in its query, the table and the key.
+pub(crate) type HeldRows = HashSet<(usize, Oid, Bytes)>;
+
+/// Carries out one locking query; `before` has the rows of those that have run. The rows that an
+/// earlier run on the same snapshot has `held` count as they are.
+pub(crate) async fn locked_rows(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     locking: &BoundLocking,
     parameters: &[Datum],
     before: &[GivenRows],
+    held: Option<&HeldRows>,
 ) -> Result<Vec<RecordBatch>, Report> {
     let plan = filled(&locking.plan, before);
     let query = Box::pin(Locking::new(session, prepared, locking, parameters, before)).await?;
+    let query = Locking { held, ..query };
     let counted = counted(locking, &plan, parameters.len());
     let parts = Box::pin(query.run(session, prepared, (&counted, None), parameters)).await?;
     parts.into_iter().map(Part::into_batch).collect()
@@ -250,7 +243,7 @@ fn fill(statement: &mut BoundStatement, results: &[GivenRows]) -> Result<(), Rep
 }
 
 /// A plan that is given the rows of the locking queries that have run.
-fn filled(plan: &LogicalQuery, results: &[GivenRows]) -> LogicalQuery {
+pub(crate) fn filled(plan: &LogicalQuery, results: &[GivenRows]) -> LogicalQuery {
     let mut plan = plan.clone();
     plan.give(|name| results.get(locking_number(name)?).cloned());
     plan
@@ -264,6 +257,7 @@ struct Locking<'a> {
     /// So many rows are passed over, and so many wanted.
     offset: usize,
     wanted: Option<usize>,
+    held: Option<&'a HeldRows>,
 }
 
 /// What a pass has found.
@@ -296,7 +290,7 @@ impl<'a> Locking<'a> {
             Ok((lock, session.target_tree(&prepared.view, lock.relation)?))
         };
         let locks = bound.locks.iter().map(target).collect::<Result<_, Report>>()?;
-        Ok(Self { locks, width: bound.types.len(), offset, wanted })
+        Ok(Self { locks, width: bound.types.len(), offset, wanted, held: None })
     }
 
     /// Locks rows until there are enough; they are in the parts, followed by their identities.
@@ -458,6 +452,7 @@ impl<'a> Locking<'a> {
             if *counts
                 && let Some((table, key, version)) =
                     part.identity(row, self.width + ROW_IDENTITY * lock)?
+                && !self.held.is_some_and(|held| held.contains(&(lock, table, key.clone())))
             {
                 let storage = self.locks[lock].1.member(table)?.target.table.storage;
                 if watch.as_ref().map_or(Ok(false), |watch| watch.has(storage, &key))? {
