@@ -80,9 +80,12 @@ pub(super) fn is_own_limit(history: &History, at: usize, report: &Report) -> boo
 pub(super) fn is_needless_row_lock(step: &Step, earlier: &[Event], table: &str) -> bool {
     let has_run = |words: &str| earlier.iter().any(|it| it.step.sql.contains(words));
     let others = open_steps(earlier, step);
+    let has_cause =
+        |it: &&Step| it.sql.contains("INSERT") || it.mentions(table) && !it.has("reads");
+    // What the earlier steps of its own block have locked is no cause of a wait.
     let own = earlier.iter().rev().filter(|it| it.step.session == step.session);
-    let own: Vec<&Step> =
-        own.take_while(|it| it.status != 'I').map(|it| &it.step).chain([step]).collect();
+    let own = own.take_while(|it| it.status != 'I').map(|it| &it.step);
+    let own: Vec<&Step> = own.filter(|it| !has_cause(it)).chain([step]).collect();
     // Before a trigger, it locks a row for all keys that are assigned, changed or not.
     let is_only_referenced =
         has_run(&format!("REFERENCES {} ", table.split('_').next().unwrap_or(table)))
@@ -96,8 +99,6 @@ pub(super) fn is_needless_row_lock(step: &Step, earlier: &[Event], table: &str) 
         let may_repeat = |it: &&Step| {
             ["generate_series", "; ", "touch("].iter().any(|words| it.sql.contains(words))
         };
-        let has_cause =
-            |it: &&Step| it.sql.contains("INSERT") || it.mentions(table) && !it.has("reads");
         (steps.iter().filter(|it| it.has("adds")).count() > 1 || steps.iter().any(may_repeat))
             && !steps.iter().any(has_cause)
     };
