@@ -1,7 +1,7 @@
 //! Constraint checks and trigger firings that wait for the end of the transaction, and the modes
 //! that SET CONSTRAINTS gives them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
@@ -72,14 +72,16 @@ pub struct Deferred {
     /// Shared with the savepoints, until one of them has others.
     tasks: Arc<Vec<Task>>,
     modes: ConstraintModes,
-    /// By the hash of the missing parent. No rollback to a savepoint resets it.
-    orphans: HashMap<u64, Orphans>,
+    /// The reasons that have come up, each with the hash of its missing parent.
+    orphans: HashSet<(u64, Orphans)>,
+    /// The same in their order, for a rollback to a savepoint.
+    orphans_in_order: Vec<(u64, Orphans)>,
 }
 
 /// Why the checks of NOT VALID foreign keys have passed over rows without a parent. A new orphan
 /// that moves gives both reasons, one for each of its checks, so a block may use only one for each
 /// missing parent.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Orphans {
     /// They had their references before, so they may be older than the key.
     Old,
@@ -92,6 +94,7 @@ pub enum Orphans {
 pub struct DeferredMark {
     tasks: Arc<Vec<Task>>,
     modes: ConstraintModes,
+    orphans: usize,
 }
 
 impl Deferred {
@@ -134,10 +137,14 @@ impl Deferred {
     /// Whether a check may pass over an orphan for this reason, which then excludes the other.
     pub(crate) fn excuses(&mut self, parent: impl Hash, reason: Orphans) -> bool {
         let hash = self.orphans.hasher().hash_one(parent);
-        if self.orphans.len() >= MISSING_PARENTS_MAX && !self.orphans.contains_key(&hash) {
-            return reason == Orphans::Gone;
+        let is_full = self.orphans.len() >= MISSING_PARENTS_MAX;
+        if !is_full && self.orphans.insert((hash, reason)) {
+            self.orphans_in_order.push((hash, reason));
         }
-        *self.orphans.entry(hash).or_insert(reason) == reason
+        match reason {
+            Orphans::Old => !is_full && !self.orphans.contains(&(hash, Orphans::Gone)),
+            Orphans::Gone => !self.orphans.contains(&(hash, Orphans::Old)),
+        }
     }
 
     /// Keeps tasks.
@@ -166,7 +173,8 @@ impl Deferred {
 
     /// The position that was reached.
     pub fn mark(&self) -> DeferredMark {
-        DeferredMark { tasks: Arc::clone(&self.tasks), modes: self.modes.clone() }
+        let orphans = self.orphans_in_order.len();
+        DeferredMark { tasks: Arc::clone(&self.tasks), modes: self.modes.clone(), orphans }
     }
 
     /// Forgets what came since, and has again what was taken since: what it was found to fulfil may
@@ -174,6 +182,10 @@ impl Deferred {
     pub fn back_to(&mut self, mark: &DeferredMark) {
         self.tasks = Arc::clone(&mark.tasks);
         self.modes = mark.modes.clone();
+        let kept = mark.orphans.min(self.orphans_in_order.len());
+        for undone in self.orphans_in_order.drain(kept..) {
+            self.orphans.remove(&undone);
+        }
     }
 
     /// SET CONSTRAINTS.
