@@ -11,6 +11,7 @@
 
 pub(crate) mod called_locking;
 pub(crate) mod for_update;
+pub(crate) mod held_rows;
 mod key_share;
 pub(crate) mod key_slots;
 pub mod lock_rows;

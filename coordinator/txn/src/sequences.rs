@@ -118,7 +118,7 @@ impl SequenceMemory {
         self.0.lock().own.retain(|(oid, _), _| *oid != sequence);
     }
 
-    /// How often the session has taken values.
+    /// How often the session has taken or set values.
     pub fn draws(&self) -> u64 {
         self.0.lock().draws
     }
@@ -323,6 +323,7 @@ impl SequenceReader {
         let sequence = self.sequence(oid)?;
         wait(self.set(&sequence, value, is_called))?;
         let mut seen = self.memory.0.lock();
+        seen.draws += 1;
         if is_called {
             seen.current.insert(oid, value);
         }

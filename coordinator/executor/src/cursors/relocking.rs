@@ -2,40 +2,86 @@
 //!
 //! Its locking queries have run for its opener, and run again if the first FETCH has other
 //! settings. Volatile ones do so only for another role or other custom settings, by which policies
-//! tell their users apart.
+//! tell their users apart. Whether a volatile user-defined function has effects, and so must not be
+//! called twice, shows in the [`Effects`] of its first run.
 
 use std::sync::Arc;
 
-use arrow::array::RecordBatch;
 use batch::memory::Reservation;
 use batch::memory::batch_sizes::total_bytes;
 use catalog::objects::routines::Volatility;
 use common::datum::Datum;
 use common::error::Report;
-use compiler::bound::{BoundLocking, BoundStatement, ROW_IDENTITY};
+use common::ids::Timestamp;
+use compiler::bound::BoundStatement;
 use datafusion::logical_expr::Expr;
 use functions::routines::as_call;
 use logical::relation::{Item, Relation};
 use logical::{GivenRows, LogicalQuery};
+use rpc::worker_api::ReadAt;
 use schema::settings::Settings;
+use txn::pending_notifications::PendingMark;
 
 use super::statements::declared;
 use crate::footprint::is_writing_call;
-use crate::locks::for_update::{HeldRows, PURPOSE, filled, locked_rows};
+use crate::locks::for_update::{PURPOSE, filled, locked_rows};
+use crate::locks::held_rows::HeldRows;
 use crate::prepared::Prepared;
 use crate::read::by_rows::{ByRows, Wanted};
-use crate::read::parts::Part;
 use crate::read::select::with_transition_tables;
 use crate::session::SessionState;
 
 /// See the module.
 pub(crate) struct Relocking {
     declare: Arc<Prepared>,
-    /// The opener's rows of each locking query.
-    locked: Vec<Vec<RecordBatch>>,
+    /// What each locking query has locked.
+    held: Vec<HeldRows>,
     is_volatile: bool,
     /// The cursor's plan without those rows; `None` if its locking queries can run only once.
     plan: Option<LogicalQuery>,
+}
+
+/// What a session has done so far, apart from taking its transaction's locks.
+pub(crate) struct Effects {
+    counts: Counts,
+    settings: Settings,
+}
+
+#[derive(PartialEq)]
+struct Counts {
+    written: Timestamp,
+    schema_changes: usize,
+    notifications: PendingMark,
+    pending_settings: usize,
+    outside_transaction: u64,
+    sequence_draws: u64,
+    cursors: usize,
+    cursor_moves: u64,
+}
+
+impl Effects {
+    pub(crate) async fn of(session: &mut SessionState) -> Result<Self, Report> {
+        session.flush().await?;
+        let own = session.reading(session.state().version(), ReadAt::Newest).own;
+        let cursors = session.cursors.all();
+        let counts = Counts {
+            written: own.map(|own| own.writes.up_to).unwrap_or_default(),
+            schema_changes: session.schema_changes.as_ref().map_or(0, |changes| changes.len()),
+            notifications: session.notifications.mark(),
+            pending_settings: session.set_by_functions.lock().len(),
+            outside_transaction: session.connected.effects.count(),
+            sequence_draws: session.sequences.draws(),
+            cursors: cursors.len(),
+            cursor_moves: cursors.iter().map(|cursor| cursor.moves()).sum(),
+        };
+        Ok(Self { counts, settings: session.settings.clone() })
+    }
+
+    /// Whether the session has done more since.
+    pub(crate) async fn have_grown(&self, session: &mut SessionState) -> Result<bool, Report> {
+        let now = Self::of(session).await?;
+        Ok(now.counts != self.counts || !now.settings.is_like(&self.settings))
+    }
 }
 
 impl Relocking {
@@ -43,13 +89,15 @@ impl Relocking {
     pub(crate) fn of(
         session: &SessionState,
         declare: &Arc<Prepared>,
-        locked: Vec<Vec<RecordBatch>>,
+        held: Vec<HeldRows>,
+        had_effects: bool,
     ) -> Option<Self> {
         let BoundStatement::Query { query } = &declared(declare)?.statement else { return None };
         let queries = &declare.bound.locking;
         let is_called = queries.iter().any(|it| it.called_with.is_some());
         let plans = || queries.iter().map(|it| &it.plan).chain(is_called.then_some(&query.plan));
-        let is_volatile = is_called || plans().any(|plan| is_volatile(declare, plan));
+        let is_volatile =
+            is_called || had_effects || plans().any(|plan| is_volatile(declare, plan));
         let depends = |plan: &LogicalQuery| match is_volatile {
             true => asks_for_identity(declare, plan),
             false => depends_on_session(session, declare, plan),
@@ -57,9 +105,10 @@ impl Relocking {
         if !plans().any(depends) {
             return None;
         }
-        let repeats = !is_called && !plans().any(|plan| has_effects(declare, plan));
+        let repeats =
+            !is_called && !had_effects && !plans().any(|it| it.query().has_part(is_writing_call));
         let plan = repeats.then(|| with_transition_tables(session, &query.plan).into_owned());
-        Some(Self { declare: Arc::clone(declare), locked, is_volatile, plan })
+        Some(Self { declare: Arc::clone(declare), held, is_volatile, plan })
     }
 
     /// Whether the opener's rows will not do for this reader.
@@ -69,46 +118,39 @@ impl Relocking {
 
     /// Locks the rows of the present reader, and gives them to the cursor's plan.
     pub(super) async fn plan(
-        &self,
+        &mut self,
         session: &mut SessionState,
         cursor: &str,
         parameters: &[Datum],
     ) -> Result<LogicalQuery, Report> {
-        let plan = self.plan.as_ref().ok_or_else(|| {
-            Report::unsupported(
-                "a change of the role or of a custom setting under a cursor that locks rows with a \
-                 volatile condition or in a correlated subquery",
-            )
-        })?;
+        let plan = self.plan.as_ref().ok_or_else(cannot_run_again)?;
+        let effects = Effects::of(session).await?;
         let mut results: Vec<GivenRows> = Vec::new();
         let memory = Reservation::new(PURPOSE);
-        for (query, earlier) in self.declare.bound.locking.iter().zip(&self.locked) {
-            let held = held_rows(query, earlier)?;
-            let rows =
-                locked_rows(session, &self.declare, query, parameters, &results, Some(&held))
-                    .await?;
+        for (query, held) in self.declare.bound.locking.iter().zip(&mut self.held) {
+            let earlier = held.count();
+            let rows = locked_rows(session, &self.declare, query, parameters, &results, Some(held))
+                .await?;
             memory.grow(rows.iter().map(total_bytes).sum())?;
             // The rows must not outlive their locks.
-            if !held_rows(query, &rows)?.is_subset(&held) {
+            if held.count() > earlier {
                 session.cursors.give_to_level(cursor, session.transaction.savepoints());
             }
             results.push(rows.into());
+        }
+        // The search for free rows may have called a function twice for one row.
+        if effects.have_grown(session).await? {
+            return Err(cannot_run_again());
         }
         Ok(filled(plan, &results))
     }
 }
 
-fn held_rows(query: &BoundLocking, batches: &[RecordBatch]) -> Result<HeldRows, Report> {
-    let mut held = HeldRows::new();
-    for part in batches.iter().cloned().map(Part::Batch) {
-        for lock in 0..query.locks.len() {
-            for row in 0..part.len() {
-                let identity = part.identity(row, query.types.len() + ROW_IDENTITY * lock)?;
-                held.extend(identity.map(|(table, key, _)| (lock, table, key)));
-            }
-        }
-    }
-    Ok(held)
+fn cannot_run_again() -> Report {
+    Report::unsupported(
+        "a change of the role or of a custom setting under a cursor that locks rows with a \
+         volatile condition or in a correlated subquery",
+    )
 }
 
 /// Whether another role or other settings may give a plan other rows.
@@ -129,12 +171,6 @@ fn reads_system_view(plan: &LogicalQuery) -> bool {
     })
 }
 
-fn has_effects(prepared: &Prepared, plan: &LogicalQuery) -> bool {
-    plan.query().has_part(|part| {
-        is_writing_call(part) || volatility(prepared, part) == Some(Volatility::Volatile)
-    })
-}
-
 /// Whether a plan calls a volatile function.
 pub(super) fn is_volatile(prepared: &Prepared, plan: &LogicalQuery) -> bool {
     plan.query().has_part(|part| match as_call(part) {
@@ -143,16 +179,11 @@ pub(super) fn is_volatile(prepared: &Prepared, plan: &LogicalQuery) -> bool {
     })
 }
 
-/// Whether a plan may look at the role or at a setting. A volatile user-defined function counts
-/// only beside a policy, because it cannot be called again and so costs the reader an error.
+/// Whether a plan may look at the role or at a setting.
 fn asks_for_identity(prepared: &Prepared, plan: &LogicalQuery) -> bool {
-    let (state, relations) = (prepared.view.state(), &prepared.bound.accesses.relations);
-    let has_policy = relations.iter().any(|it| state.row_security(it.relation).is_enabled);
     reads_system_view(plan)
         || plan.query().has_part(|part| match volatility(prepared, part) {
-            Some(Volatility::Immutable) => false,
-            Some(Volatility::Stable) => true,
-            Some(Volatility::Volatile) => has_policy,
+            Some(volatility) => volatility != Volatility::Immutable,
             None => functions::described_call(part).is_some_and(|call| reads_identity(call.name)),
         })
 }

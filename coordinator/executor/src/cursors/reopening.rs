@@ -72,7 +72,7 @@ impl Reopening {
 
     /// The rows for the session as it is now; `None` if those of the opening stay.
     pub(super) async fn rows(
-        &self,
+        &mut self,
         session: &mut SessionState,
         cursor: &str,
     ) -> Result<Option<QueryRows>, Report> {
@@ -89,16 +89,16 @@ impl Reopening {
     }
 
     async fn run(
-        &self,
+        &mut self,
         session: &mut SessionState,
         cursor: &str,
     ) -> Result<Option<QueryRows>, Report> {
-        let plan = match &self.relocking {
-            Some(relocking) if relocking.is_due(&self.opener, &session.settings) => {
+        let plan = match self.relocking.take_if(|it| it.is_due(&self.opener, &session.settings)) {
+            Some(mut relocking) => {
                 &Box::pin(relocking.plan(session, cursor, &self.parameters)).await?
             }
-            _ if self.is_final => return Ok(None),
-            _ => &self.plan,
+            None if self.is_final => return Ok(None),
+            None => &self.plan,
         };
         let context = Arc::new(StatementContext {
             settings: session.expression_settings(),

@@ -252,7 +252,7 @@ pub fn compute<'a>(
 
 /// Before a cursor's first movement: gives it the rows that its reader gets now.
 async fn reopen(session: &mut SessionState, cursor: &Cursor) -> Result<(), Report> {
-    let Some(reopening) = cursor.rows.lock().await.reopening.take() else { return Ok(()) };
+    let Some(mut reopening) = cursor.rows.lock().await.reopening.take() else { return Ok(()) };
     // The rows of the opener must not remain after an error or a cancel.
     cursor.fail();
     if let Some((first, rest)) = reopening.rows(session, &cursor.name).await? {

@@ -13,7 +13,6 @@
 //! Outside of a block the statement runs in a transaction of its own, which holds the locks until
 //! it ends.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -39,10 +38,11 @@ use schema::isolation::concurrent_change;
 use schema::target_tree::TargetTree;
 use syntax::ast::{LockPolicy, RowLockStrength};
 
-use crate::cursors::relocking::Relocking;
+use crate::cursors::relocking::{Effects, Relocking};
 use crate::cursors::statements;
 use crate::execute::{self, Origin, attempt};
 use crate::locks::called_locking::CalledLocking;
+use crate::locks::held_rows::HeldRows;
 use crate::locks::key_share::has_kept_keys;
 use crate::locks::lock_rows::{lock_each_tree_row, lock_first_free};
 use crate::point::PointPlan;
@@ -150,19 +150,26 @@ async fn run(
         let query = Locking::new(session, prepared, locking, parameters, &[]).await?;
         let identities = locking.locks.iter().flat_map(|_| identity_types());
         let types: Vec<SqlType> = locking.types.iter().copied().chain(identities).collect();
-        let parts = query.run(session, prepared, (plan, Some(&types)), parameters).await?;
+        let pass = query.run(session, prepared, (plan, Some(&types)), parameters).await?;
+        let parts = without_first(pass.parts, query.offset)?;
         let value = parts.first().map(|part| part.cell(0, 0, types[0])).transpose()?;
         let values = [parameters, &[value.unwrap_or(Datum::Null)]].concat();
         let around = Arc::new(Prepared::new(Arc::clone(&prepared.view), Arc::clone(around)));
         return Box::pin(execute::execute_once(session, &around, &values, origin)).await;
     }
     let mut results: Vec<GivenRows> = Vec::with_capacity(prepared.bound.locking.len());
-    let mut of_cursor = statements::declared(prepared).map(|_| Vec::new());
+    let effects = match statements::declared(prepared) {
+        Some(_) => Some(Box::new(Box::pin(Effects::of(session)).await?)),
+        None => None,
+    };
+    let mut held = Vec::new();
     let memory = Reservation::new(PURPOSE);
     for locking in &prepared.bound.locking {
+        held.extend(effects.is_some().then(|| HeldRows::new(locking)));
+        let held = held.last_mut();
         let batches = match locking.called_with {
             Some(_) => Vec::new(),
-            None => locked_rows(session, prepared, locking, parameters, &results, None).await?,
+            None => locked_rows(session, prepared, locking, parameters, &results, held).await?,
         };
         memory.grow(batches.iter().map(total_bytes).sum())?;
         if let BoundStatement::Query { query, .. } = &prepared.bound.statement
@@ -170,7 +177,6 @@ async fn run(
         {
             return as_result(prepared, batches);
         }
-        of_cursor.iter_mut().for_each(|all| all.push(batches.clone()));
         results.push(batches.into());
     }
     let mut statement = prepared.bound.statement.clone();
@@ -187,10 +193,16 @@ async fn run(
                 known: Default::default(),
             })
         });
+    let relocking = match effects {
+        Some(effects) => {
+            let had_effects = Box::pin(effects.have_grown(session)).await?;
+            Relocking::of(session, prepared, held, had_effects)
+        }
+        None => None,
+    };
     let outer = std::mem::replace(&mut session.statement.locking, called);
-    let result = match statements::declared(&filled).zip(of_cursor) {
-        Some((declare, locked)) => {
-            let relocking = Relocking::of(session, prepared, locked);
+    let result = match statements::declared(&filled) {
+        Some(declare) => {
             Box::pin(statements::declare(session, &filled, declare, parameters, relocking)).await
         }
         None => Box::pin(execute::execute_bound(session, &filled, parameters)).await,
@@ -213,25 +225,27 @@ fn as_result(prepared: &Prepared, batches: Vec<RecordBatch>) -> Result<Statement
     })
 }
 
-/// Locked rows: the position of the lock in its query, the table and the key.
-pub(crate) type HeldRows = HashSet<(usize, Oid, Bytes)>;
-
 /// Carries out one locking query; `before` has the rows of those that have run. The rows that an
-/// earlier run on the same snapshot has `held` count as they are.
+/// earlier run on the same snapshot has `held` count as they are, and this run adds its own.
 pub(crate) async fn locked_rows(
     session: &mut SessionState,
     prepared: &Arc<Prepared>,
     locking: &BoundLocking,
     parameters: &[Datum],
     before: &[GivenRows],
-    held: Option<&HeldRows>,
+    held: Option<&mut HeldRows>,
 ) -> Result<Vec<RecordBatch>, Report> {
     let plan = filled(&locking.plan, before);
     let query = Box::pin(Locking::new(session, prepared, locking, parameters, before)).await?;
-    let query = Locking { held, ..query };
+    let query = Locking { held: held.as_deref(), ..query };
     let counted = counted(locking, &plan, parameters.len());
-    let parts = Box::pin(query.run(session, prepared, (&counted, None), parameters)).await?;
-    parts.into_iter().map(Part::into_batch).collect()
+    let Pass { parts, skipped, .. } =
+        Box::pin(query.run(session, prepared, (&counted, None), parameters)).await?;
+    let offset = query.offset;
+    if let Some(held) = held {
+        held.add(&parts, &skipped)?;
+    }
+    without_first(parts, offset)?.into_iter().map(Part::into_batch).collect()
 }
 
 /// Substitutes the rows of the locking queries into a statement.
@@ -261,8 +275,11 @@ struct Locking<'a> {
 }
 
 /// What a pass has found.
+#[derive(Default)]
 struct Pass {
     parts: Vec<Part>,
+    /// The rows that a cursor's query has passed over.
+    skipped: Vec<Part>,
     count: usize,
     /// A row was locked that is not as the plan saw it.
     has_changed: bool,
@@ -293,26 +310,29 @@ impl<'a> Locking<'a> {
         Ok(Self { locks, width: bound.types.len(), offset, wanted, held: None })
     }
 
-    /// Locks rows until there are enough; they are in the parts, followed by their identities.
-    /// The plan is [`counted`]. It comes with the types of its columns if values are welcome.
+    /// Locks rows until there are enough, with those of the OFFSET. They are in the parts,
+    /// followed by their identities. The plan is [`counted`]. It comes with the types of its
+    /// columns if values are welcome.
     async fn run(
         &self,
         session: &mut SessionState,
         prepared: &Arc<Prepared>,
         plan: (&LogicalQuery, Option<&[SqlType]>),
         parameters: &[Datum],
-    ) -> Result<Vec<Part>, Report> {
+    ) -> Result<Pass, Report> {
         let total = self.wanted.map_or(usize::MAX, |wanted| wanted.saturating_add(self.offset));
         let skips = self.locks.iter().any(|(lock, _)| lock.policy == LockPolicy::SkipLocked);
         // The calls of a pass have effects, so it reads no spare rows at first, and only a new
         // attempt can take it back.
         let has_effects = prepared.bound.calls_routines && plan.0.query().is_volatile();
+        // A cursor's query runs a second time only if its calls can be repeated.
+        let needs_attempts = has_effects && !self.held.is_some_and(|held| held.has_run);
         let spare = match (skips, has_effects) {
             (false, _) => &SPARE[..1],
             (true, false) => &SPARE[1..],
             (true, true) => SPARE,
         };
-        let done = if has_effects { session.statement.attempt.widenings } else { 0 };
+        let done = if needs_attempts { session.statement.attempt.widenings } else { 0 };
         let mut fetches = spare.iter().skip(done).map(|more| total.saturating_add(*more));
         loop {
             let fetch = self.wanted.and(fetches.next());
@@ -323,13 +343,13 @@ impl<'a> Locking<'a> {
                 attempt::row_changed(session, false)?;
             } else if pass.count < total && fetch == Some(pass.seen) {
                 // The rows that the plan was allowed to give were not enough: others may be free.
-                if !has_effects {
+                if !needs_attempts {
                     continue;
                 }
                 session.statement.attempt.widenings += 1;
                 return Err(attempt::void(session));
             }
-            return without_first(pass.parts, self.offset);
+            return Ok(pass);
         }
     }
 
@@ -344,7 +364,7 @@ impl<'a> Locking<'a> {
         let types = [prepared.bound.parameters.as_slice(), &[Scalar::Int8.into()]].concat();
         let mut parts =
             run_anew(session, prepared, plan, (&types, parameters), value_types).await?;
-        let mut pass = Pass { parts: Vec::new(), count: 0, has_changed: false, seen: 0 };
+        let mut pass = Pass::default();
         let memory = Reservation::new(PURPOSE);
         while pass.count < total {
             let Some(part) = parts.next().await? else { return Ok(pass) };
@@ -355,6 +375,14 @@ impl<'a> Locking<'a> {
                 let keep =
                     self.lock(session, &part, (start, wanted), &mut pass.has_changed).await?;
                 at += keep.len();
+                if self.held.is_some() && keep.contains(&false) {
+                    let skipped =
+                        part.kept(start, keep.iter().map(|is_kept| !is_kept).collect())?;
+                    if let Part::Batch(batch) = &skipped {
+                        memory.grow(total_bytes(batch))?;
+                    }
+                    pass.skipped.push(skipped);
+                }
                 if !keep.contains(&true) {
                     continue;
                 }
@@ -383,7 +411,9 @@ impl<'a> Locking<'a> {
             && matches!(&self.locks[..], [(only, _)] if only.policy == LockPolicy::SkipLocked);
         let rows =
             start..part.len().min(start + wanted + if may_look_ahead { LOOK_AHEAD } else { 0 });
-        let (mut keep, mut passed) = (vec![true; rows.len()], wanted);
+        let counts = |row| Ok(!self.held.map_or(Ok(false), |held| held.has_skipped(part, row))?);
+        let mut keep = rows.clone().map(counts).collect::<Result<Vec<bool>, Report>>()?;
+        let mut passed = wanted;
         let keeps_snapshot = session.transaction.snapshot().is_some();
         let coordinator = Arc::clone(&session.coordinator);
         for (at, (lock, targets)) in self.locks.iter().enumerate() {
