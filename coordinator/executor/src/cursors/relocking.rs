@@ -13,8 +13,9 @@ use catalog::objects::routines::Volatility;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Timestamp;
-use compiler::bound::BoundStatement;
+use compiler::bound::{BoundStatement, RowCount};
 use datafusion::logical_expr::Expr;
+use functions::effects::has_part;
 use functions::routines::as_call;
 use logical::relation::{Item, Relation};
 use logical::{GivenRows, LogicalQuery};
@@ -95,14 +96,27 @@ impl Relocking {
         let BoundStatement::Query { query } = &declared(declare)?.statement else { return None };
         let queries = &declare.bound.locking;
         let is_called = queries.iter().any(|it| it.called_with.is_some());
-        let plans = || queries.iter().map(|it| &it.plan).chain(is_called.then_some(&query.plan));
+        let counts = || queries.iter().flat_map(|it| it.limit.iter().chain(&it.offset));
+        let plans = || {
+            let of_counts = counts().filter_map(|count| match count {
+                RowCount::Query(plan) => Some(plan),
+                RowCount::Value(_) => None,
+            });
+            queries
+                .iter()
+                .map(|it| &it.plan)
+                .chain(of_counts)
+                .chain(is_called.then_some(&query.plan))
+        };
         let is_volatile =
             is_called || had_effects || plans().any(|plan| is_volatile(declare, plan));
         let depends = |plan: &LogicalQuery| match is_volatile {
             true => asks_for_identity(declare, plan),
             false => depends_on_session(session, declare, plan),
         };
-        if !plans().any(depends) {
+        let asks =
+            |count: &RowCount| matches!(count, RowCount::Value(it) if has_part(it, reads_identity));
+        if !plans().any(depends) && !counts().any(asks) {
             return None;
         }
         let repeats =
@@ -179,16 +193,21 @@ pub(super) fn is_volatile(prepared: &Prepared, plan: &LogicalQuery) -> bool {
     })
 }
 
-/// Whether a plan may look at the role or at a setting.
+/// Whether a plan may look at the role or at a setting. It does not show the functions of a
+/// user-defined aggregate, so any such aggregate in its statement counts.
 fn asks_for_identity(prepared: &Prepared, plan: &LogicalQuery) -> bool {
-    reads_system_view(plan)
+    let state = prepared.view.state();
+    let mut routines =
+        prepared.bound.accesses.routines.iter().filter_map(|oid| state.routine(*oid));
+    routines.any(|routine| routine.aggregate.is_some())
+        || reads_system_view(plan)
         || plan.query().has_part(|part| match volatility(prepared, part) {
             Some(volatility) => volatility != Volatility::Immutable,
-            None => functions::described_call(part).is_some_and(|call| reads_identity(call.name)),
+            None => reads_identity(part),
         })
 }
 
-fn reads_identity(function: &str) -> bool {
+fn reads_identity(expr: &Expr) -> bool {
     const NAMES: [&str; 8] = [
         "current_role",
         "current_setting",
@@ -199,7 +218,10 @@ fn reads_identity(function: &str) -> bool {
         "session_user",
         "user",
     ];
-    NAMES.contains(&function) || function.starts_with("has_") && function.ends_with("_privilege")
+    functions::described_call(expr).is_some_and(|call| {
+        NAMES.contains(&call.name)
+            || call.name.starts_with("has_") && call.name.ends_with("_privilege")
+    })
 }
 
 /// The volatility of a user-defined function that an expression calls.

@@ -19,7 +19,7 @@ use arrow::array::RecordBatch;
 use arrow::datatypes::{DataType, Field};
 use batch::memory::batch_sizes::total_bytes;
 use batch::memory::{Reservation, Spool};
-use batch::row_expression::RowExpression;
+use batch::row_expression::{RowExpression, is_volatile};
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
@@ -527,6 +527,18 @@ async fn row_count(
         None => Ok(Datum::Null),
         Some(RowCount::Value(expr)) if let Some(count) = functions::resolve::constant(expr, ty) => {
             Ok(count)
+        }
+        Some(RowCount::Value(expr)) if is_volatile(expr)? => {
+            let lookup = session.catalog_lookup(&prepared.view);
+            RowExpression::compile_here(
+                expr,
+                &[],
+                types,
+                ty,
+                &session.expression_settings(),
+                lookup,
+            )?
+            .evaluate(&[], parameters)
         }
         Some(RowCount::Value(expr)) => {
             RowExpression::compile(expr, &[], types, ty, &session.expression_settings())?
