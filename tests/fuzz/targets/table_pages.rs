@@ -1,0 +1,4 @@
+//! The pages of a table file.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| table_files::fuzzing::pages(input));

@@ -1,0 +1,238 @@
+//! A block: neighbouring versions, column by column, in two pages.
+//!
+//! | in the narrow page | meaning |
+//! | --- | --- |
+//! | [`Positions`] | keys and timestamps |
+//! | [`Numbers`] | each version's [`Form`] |
+//! | [`Numbers`] | each version's transaction, or 0 |
+//! | 1 byte | 1 if the block [is plain](Block::is_plain) |
+//! | for each column, and then for the tails | twice the length of its [chunk](crate::chunk), plus 1 if that is in the wide page; otherwise the chunk |
+//!
+//! The wide page has the other chunks, one after the other. A scan of numbers never reads it.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use common::ids::TransactionId;
+
+use crate::chunk::{
+    ANY_NUMBERS, Bounds, Cells, ChunkBuilder, Numbers, Positions, SymbolTrainer, union,
+};
+use crate::codec::{Input, put_count};
+use crate::error::Result;
+use crate::rows::{self, Header, Width};
+use crate::version::{Stamp, Version};
+
+pub(crate) const BLOCK_VERSIONS_MAX: usize = 1_024;
+/// Only a table's first columns have bounds, and only so many a symbol table. Both are in a file's
+/// root, which must stay small enough for the cache.
+const DESCRIBED_COLUMNS_MAX: usize = 128;
+/// A chunk is narrow if it has at most so many bytes for each version, beside a small header. That
+/// is enough for any number and its bit for NULL.
+const NARROW_BYTES_MAX: usize = 9;
+const CHUNK_HEADER_BYTES: usize = 64;
+
+/// What a version is. Its code is even without a transaction, and 1 higher with one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Form {
+    Deletion,
+    /// A value that is all in its tail.
+    Opaque,
+    Row(Header),
+}
+
+impl Form {
+    fn code(self, has_tag: bool) -> i64 {
+        let form = match self {
+            Self::Deletion => 0,
+            Self::Opaque => 1,
+            Self::Row(header) => 2 + (i64::from(header.columns) << 8 | i64::from(header.format)),
+        };
+        form << 1 | i64::from(has_tag)
+    }
+
+    fn of(code: i64) -> Self {
+        match code >> 1 {
+            0 => Self::Deletion,
+            1 => Self::Opaque,
+            row => Self::Row(Header { format: (row - 2) as u8, columns: ((row - 2) >> 8) as u16 }),
+        }
+    }
+}
+
+/// Collects the versions of one block after the other.
+pub(crate) struct BlockBuilder {
+    widths: Vec<Width>,
+    /// For each column, and then for the tails.
+    pub(crate) symbols: Vec<SymbolTrainer>,
+    keys: Cells,
+    values: Cells,
+    /// Each version's stamp, and whether it has a value.
+    stamps: Vec<(Stamp, bool)>,
+}
+
+/// The two pages of a block.
+#[derive(Default)]
+pub(crate) struct EncodedBlock {
+    pub(crate) narrow: Vec<u8>,
+    pub(crate) wide: Vec<u8>,
+}
+
+impl BlockBuilder {
+    pub(crate) fn new(widths: &[Width]) -> Self {
+        Self {
+            widths: widths.to_vec(),
+            symbols: (0..=widths.len()).map(|_| SymbolTrainer::default()).collect(),
+            keys: Cells::default(),
+            values: Cells::default(),
+            stamps: Vec::new(),
+        }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.stamps.len()
+    }
+
+    /// The size of the keys and values so far, before they are encoded.
+    pub(crate) fn bytes(&self) -> usize {
+        self.keys.bytes.len() + self.values.bytes.len()
+    }
+
+    pub(crate) fn push(&mut self, version: &Version<'_>) {
+        self.keys.push(version.key);
+        self.values.push(version.value.unwrap_or_default());
+        self.stamps.push((version.stamp, version.value.is_some()));
+    }
+
+    /// Encodes the versions, and forgets them. `bounds` grow to those of each column.
+    pub(crate) fn finish(&mut self, bounds: &mut [Bounds]) -> EncodedBlock {
+        let keys = self.keys.all();
+        let (forms, chunks) = transpose(&self.widths, &self.values, &self.stamps);
+        let is_whole =
+            |form: &Form| matches!(form, Form::Row(it) if it.columns as usize == self.widths.len());
+        let is_plain = forms.iter().all(is_whole) && keys.windows(2).all(|pair| pair[0] != pair[1]);
+
+        let mut block = EncodedBlock::default();
+        let stamps = || self.stamps.iter().map(|(stamp, _)| stamp);
+        let written: Vec<i64> = stamps().map(|stamp| stamp.written.0 as i64).collect();
+        Positions::encode(&keys, &written, &mut block.narrow);
+        let codes = forms.iter().zip(stamps()).map(|(form, stamp)| form.code(stamp.tag.is_some()));
+        Numbers::encode(&codes.collect::<Vec<_>>(), &mut block.narrow);
+        let tags = stamps().map(|stamp| stamp.tag.map_or(0, |tag| tag.0 as i64));
+        Numbers::encode(&tags.collect::<Vec<_>>(), &mut block.narrow);
+        block.narrow.push(is_plain.into());
+
+        // The reader supplies the value of a column that a row lacks, so that can be any number.
+        let columns_of = |form: &Form| match form {
+            Form::Deletion => usize::MAX,
+            Form::Opaque => 0,
+            Form::Row(header) => header.columns.into(),
+        };
+        let complete = forms.iter().map(columns_of).fold(DESCRIBED_COLUMNS_MAX, usize::min);
+        let mut tables = self.symbols.iter().filter(|it| it.is_trained()).count();
+        let mut encoded = Vec::new();
+        for (column, (chunk, symbols)) in chunks.iter().zip(&mut self.symbols).enumerate() {
+            encoded.clear();
+            let width = self.widths.get(column).copied().unwrap_or(Width::Varying);
+            let had_table = symbols.is_trained();
+            if !had_table && tables >= DESCRIBED_COLUMNS_MAX {
+                *symbols = SymbolTrainer::Useless;
+            }
+            let own = chunk.encode(&keys, width, symbols, &mut encoded);
+            tables += usize::from(symbols.is_trained() && !had_table);
+            if let Some(bounds) = bounds.get_mut(column) {
+                *bounds = if column < complete { union(*bounds, own) } else { ANY_NUMBERS };
+            }
+            let is_wide = encoded.len() > NARROW_BYTES_MAX * keys.len() + CHUNK_HEADER_BYTES;
+            put_count(encoded.len() << 1 | usize::from(is_wide), &mut block.narrow);
+            if is_wide { &mut block.wide } else { &mut block.narrow }.extend_from_slice(&encoded);
+        }
+        self.keys.clear();
+        self.values.clear();
+        self.stamps.clear();
+        block
+    }
+}
+
+/// The form of each version, and the cells of each column and of the tails.
+fn transpose<'a>(
+    widths: &[Width],
+    values: &'a Cells,
+    stamps: &[(Stamp, bool)],
+) -> (Vec<Form>, Vec<ChunkBuilder<'a>>) {
+    let mut chunks: Vec<_> = (0..=widths.len()).map(|_| ChunkBuilder::default()).collect();
+    let mut forms = Vec::with_capacity(stamps.len());
+    let mut cells = Vec::new();
+    let mut buffer = Vec::new();
+    for (row, (_, has_value)) in stamps.iter().enumerate() {
+        let value = values.get(row);
+        let (form, tail) = match rows::split(value, widths, &mut cells, &mut buffer) {
+            Some((header, tail)) => {
+                for (chunk, cell) in chunks.iter_mut().zip(&cells) {
+                    cell.inspect(|cell| chunk.push(row, cell));
+                }
+                (Form::Row(header), tail)
+            }
+            None if *has_value => (Form::Opaque, value),
+            None => (Form::Deletion, value),
+        };
+        if !tail.is_empty() {
+            chunks[widths.len()].push(row, tail);
+        }
+        forms.push(form);
+    }
+    (forms, chunks)
+}
+
+/// The narrow page of a block, parsed.
+#[derive(Debug)]
+pub(crate) struct Block {
+    pub(crate) positions: Positions,
+    forms: Numbers,
+    tags: Numbers,
+    /// Whether each key has one version here, which is a row with all of the file's columns.
+    pub(crate) is_plain: bool,
+    /// For each column, and then for the tails.
+    pub(crate) chunks: Vec<ChunkPlace>,
+}
+
+#[derive(Debug)]
+pub(crate) enum ChunkPlace {
+    Narrow(Bytes),
+    Wide(Range<usize>),
+}
+
+impl Block {
+    pub(crate) fn parse(page: &Bytes, columns: usize) -> Result<Self> {
+        let input = &mut Input::new(page);
+        let positions = Positions::parse(input, BLOCK_VERSIONS_MAX)?;
+        let forms = Numbers::parse(input, positions.count)?;
+        let tags = Numbers::parse(input, positions.count)?;
+        let is_plain = input.byte()? == 1;
+        let mut chunks = Vec::with_capacity(columns + 1);
+        let mut wide_end = 0_usize;
+        for _ in 0..=columns {
+            let code = input.count(usize::MAX)?;
+            chunks.push(if code & 1 == 0 {
+                ChunkPlace::Narrow(input.take(code >> 1)?)
+            } else {
+                let start = wide_end;
+                wide_end = start.saturating_add(code >> 1);
+                ChunkPlace::Wide(start..wide_end)
+            });
+        }
+        Ok(Self { positions, forms, tags, is_plain, chunks })
+    }
+
+    #[inline]
+    pub(crate) fn form(&self, row: usize) -> Form {
+        Form::of(self.forms.get(row))
+    }
+
+    #[inline]
+    pub(crate) fn stamp(&self, row: usize) -> Stamp {
+        let has_tag = self.forms.get(row) & 1 == 1;
+        let tag = has_tag.then(|| TransactionId(self.tags.get(row) as u64));
+        Stamp { written: self.positions.written(row), tag }
+    }
+}

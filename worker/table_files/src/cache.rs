@@ -1,0 +1,88 @@
+//! The pages that all files of a process keep in memory: blocks, indexes and filters.
+//!
+//! A page is checked, expanded and parsed once, when it enters. The pages of a file that has been
+//! closed are no longer used, and so give way to others.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quick_cache::Weighter;
+use quick_cache::sync::{Cache, DefaultLifecycle};
+use rustc_hash::FxBuildHasher;
+
+use crate::error::Result;
+
+/// The size of a usual page, from which the cache estimates how many it will have.
+const PAGE_BYTES: usize = 8 << 10;
+/// What an entry takes beside its page.
+const ENTRY_BYTES: usize = 128;
+
+/// The number of an open file, and the offset of a page in it.
+type PageKey = (u64, u64);
+
+#[derive(Clone)]
+struct Page {
+    contents: Arc<dyn Any + Send + Sync>,
+    bytes: usize,
+}
+
+#[derive(Clone)]
+struct PageBytes;
+
+impl Weighter<PageKey, Page> for PageBytes {
+    fn weight(&self, _: &PageKey, page: &Page) -> u64 {
+        (page.bytes + ENTRY_BYTES) as u64
+    }
+}
+
+/// See the module.
+pub struct PageCache {
+    pages: Cache<PageKey, Page, PageBytes, FxBuildHasher>,
+    files: AtomicU64,
+}
+
+impl std::fmt::Debug for PageCache {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PageCache").field("bytes", &self.bytes()).finish_non_exhaustive()
+    }
+}
+
+impl PageCache {
+    pub fn new(bytes_max: usize) -> Arc<Self> {
+        let pages = Cache::with(
+            (bytes_max / PAGE_BYTES).max(1),
+            bytes_max as u64,
+            PageBytes,
+            FxBuildHasher,
+            DefaultLifecycle::default(),
+        );
+        Arc::new(Self { pages, files: AtomicU64::new(0) })
+    }
+
+    /// The memory that its pages take.
+    pub fn bytes(&self) -> u64 {
+        self.pages.weight()
+    }
+
+    /// A number for a file that is opened. Its id would not do: a damaged copy has the same.
+    pub(crate) fn next_file(&self) -> u64 {
+        self.files.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// A page, which `load` reads unless it is here. That also returns the memory that it takes.
+    pub(crate) fn get<T: Any + Send + Sync>(
+        &self,
+        key: PageKey,
+        load: impl FnOnce() -> Result<(T, usize)>,
+    ) -> Result<Arc<T>> {
+        if let Some(Ok(contents)) = self.pages.get(&key).map(|page| page.contents.downcast()) {
+            return Ok(contents);
+        }
+        let (contents, bytes) = load()?;
+        let contents = Arc::new(contents);
+        let page = Page { contents: Arc::<T>::clone(&contents), bytes: bytes + size_of::<T>() };
+        self.pages.insert(key, page);
+        Ok(contents)
+    }
+}

@@ -1,0 +1,212 @@
+//! A table file: the sorted versions of one relation, written once.
+//!
+//! A file is a sequence of sections, each of which is a sequence of [pages](page):
+//!
+//! | section | pages |
+//! | --- | --- |
+//! | narrow | for each [block](crate::block): its keys, its stamps and its narrow columns |
+//! | wide | for each block that has wide columns: those |
+//! | index | for each *group* of blocks: the last version and the pages of each block |
+//! | filter | for each group: a Bloom [filter] of its keys |
+//! | root | one: the columns and their symbol tables; each group's last version, pages and bounds |
+//! | summary | one: the [`FileSummary`] |
+//!
+//! The [footer](page::Footer) says where each section ends. Opening reads only the footer and the
+//! summary. A read by key takes the root, a filter, an index page and a block, all through the
+//! cache. A scan reads a group at a time, and leaves no blocks in the cache.
+//!
+//! A file names no directory, shard or relation, so it can be shipped and shared as it is.
+
+use std::fmt::{Debug, Display};
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::cache::PageCache;
+use crate::error::{FileError, Result};
+use crate::version::start_of;
+
+mod blocks;
+mod cursor;
+mod filter;
+mod index;
+pub(crate) mod page;
+mod scan;
+mod summary;
+mod writer;
+
+pub use blocks::Access;
+pub(crate) use cursor::FileCursor;
+use index::{IndexPage, Root};
+use page::{Footer, Section};
+pub use scan::{ColumnBounds, ColumnScan};
+pub use summary::FileSummary;
+pub use writer::{FileOptions, FileWriter, FilteredPrefix};
+
+/// A random number that no other file has. Every checksum depends on it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct FileId(pub u128);
+
+impl Display for FileId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:032x}", self.0)
+    }
+}
+
+/// Where the bytes of a file are.
+pub trait Source: Send + Sync + Debug {
+    /// Reads exactly this range.
+    fn read(&self, range: Range<u64>) -> io::Result<Bytes>;
+}
+
+impl Source for Bytes {
+    /// The result is a copy, because the cache counts only the bytes that it has asked for.
+    fn read(&self, range: Range<u64>) -> io::Result<Bytes> {
+        let bytes = self.get(range.start as usize..range.end as usize);
+        bytes.map(Self::copy_from_slice).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    }
+}
+
+/// An open file.
+#[derive(Debug)]
+pub struct File {
+    source: Box<dyn Source>,
+    footer: Footer,
+    summary: FileSummary,
+    cache: Arc<PageCache>,
+    /// Its number in the cache.
+    number: u64,
+}
+
+impl File {
+    /// Opens the file that is expected to have this id and this length.
+    pub fn open(
+        id: FileId,
+        len: u64,
+        source: impl Source + 'static,
+        cache: &Arc<PageCache>,
+    ) -> Result<Arc<Self>> {
+        let start = len.checked_sub(Footer::BYTES).ok_or(FileError::Malformed("no footer"))?;
+        let footer = Footer::parse(id, start, &source.read(start..len)?)?;
+        let place = footer.place(Section::Summary, footer.whole(Section::Summary))?;
+        let page = footer.unseal(Section::Summary, 0, source.read(place)?)?;
+        Ok(Arc::new(Self {
+            source: Box::new(source),
+            footer,
+            summary: FileSummary::parse(&page)?,
+            cache: Arc::clone(cache),
+            number: cache.next_file(),
+        }))
+    }
+
+    pub fn id(&self) -> FileId {
+        self.footer.id
+    }
+
+    /// Its length.
+    pub fn bytes(&self) -> u64 {
+        self.footer.file_bytes()
+    }
+
+    pub fn summary(&self) -> &FileSummary {
+        &self.summary
+    }
+
+    /// Reads every page from the source, whatever the cache has, and checks its checksum.
+    pub fn verify(&self) -> Result<()> {
+        let start = self.bytes() - Footer::BYTES;
+        Footer::parse(self.id(), start, &self.source.read(start..self.bytes())?)?;
+        self.page(Section::Summary, self.footer.whole(Section::Summary))?;
+        let root = Root::parse(&self.page(Section::Root, self.footer.whole(Section::Root))?)?;
+        for group in 0..root.groups.count {
+            self.page(Section::Filter, root.groups.page(Section::Filter, group))?;
+            let page = self.page(Section::Index, root.groups.page(Section::Index, group))?;
+            let index = IndexPage::parse(&page)?;
+            for section in [Section::Narrow, Section::Wide] {
+                let pages = self.pages(section, index.all_pages(section))?;
+                for page in (0..index.count).map(|block| index.page(section, block)) {
+                    if !page.is_empty() {
+                        pages.unseal(&self.footer, page)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// False if no version has this key.
+    pub(crate) fn may_have_key(&self, key: &[u8]) -> Result<bool> {
+        let root = self.root()?;
+        Ok(root.filters_prefixes || self.passes_filter(&root, key)?)
+    }
+
+    /// False if [`FileOptions::filtered_prefix`] has given this prefix for no key.
+    pub(crate) fn may_have_prefix(&self, prefix: &[u8]) -> Result<bool> {
+        let root = self.root()?;
+        Ok(!root.filters_prefixes || self.passes_filter(&root, prefix)?)
+    }
+
+    /// Only the group in which such keys would begin is asked.
+    fn passes_filter(&self, root: &Root, key: &[u8]) -> Result<bool> {
+        let group = root.groups.last.rank(start_of(key), &mut Vec::new());
+        if group == root.groups.count {
+            return Ok(false);
+        }
+        let filter =
+            self.cached_bytes(Section::Filter, root.groups.page(Section::Filter, group))?;
+        Ok(filter::may_have(&filter, key))
+    }
+
+    fn root(&self) -> Result<Arc<Root>> {
+        self.cached(Section::Root, self.footer.whole(Section::Root), |page| {
+            Root::parse(page).map(|root| (root.extra_bytes(), root))
+        })
+    }
+
+    fn cached_bytes(&self, section: Section, page: Range<u64>) -> Result<Arc<Bytes>> {
+        self.cached(section, page, |page| Ok((0, page.clone())))
+    }
+
+    /// A page through the cache. `parse` also returns what it has allocated.
+    fn cached<T: Send + Sync + 'static>(
+        &self,
+        section: Section,
+        page: Range<u64>,
+        parse: impl FnOnce(&Bytes) -> Result<(usize, T)>,
+    ) -> Result<Arc<T>> {
+        let offset = self.footer.place(section, page.clone())?.start;
+        self.cache.get((self.number, offset), || {
+            let page = self.page(section, page)?;
+            parse(&page).map(|(extra, parsed)| (parsed, page.len() + extra))
+        })
+    }
+
+    fn page(&self, section: Section, page: Range<u64>) -> Result<Bytes> {
+        self.pages(section, page.clone())?.unseal(&self.footer, page)
+    }
+
+    /// Reads neighbouring pages at once.
+    fn pages(&self, section: Section, range: Range<u64>) -> Result<Pages> {
+        let place = self.footer.place(section, range.clone())?;
+        let bytes = if place.is_empty() { Bytes::new() } else { self.source.read(place)? };
+        Ok(Pages { section, start: range.start, bytes })
+    }
+}
+
+/// Pages of one section as they are stored.
+struct Pages {
+    section: Section,
+    start: u64,
+    bytes: Bytes,
+}
+
+impl Pages {
+    fn unseal(&self, footer: &Footer, page: Range<u64>) -> Result<Bytes> {
+        let within = |offset: u64| offset.wrapping_sub(self.start) as usize;
+        let stored = self.bytes.get(within(page.start)..within(page.end));
+        let stored = stored.ok_or(FileError::Malformed("a page lies outside of its group"))?;
+        footer.unseal(self.section, page.start, self.bytes.slice_ref(stored))
+    }
+}

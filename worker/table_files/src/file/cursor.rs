@@ -1,0 +1,130 @@
+//! Goes through the versions of a file in either direction. A row is put together only when it is
+//! asked for, so passing a version never reads a wide page.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use super::File;
+use super::blocks::{Access, Blocks};
+use crate::block::Form;
+use crate::chunk::Column;
+use crate::error::Result;
+use crate::rows;
+use crate::version::{Position, Stamp, Version};
+
+/// A cursor is always at a version. After an error it must be dropped.
+pub(crate) struct FileCursor {
+    blocks: Blocks,
+    row: usize,
+    key: Vec<u8>,
+    stamp: Stamp,
+    /// The block's columns and tails; empty until a value is asked for.
+    columns: Vec<Column>,
+    value: Vec<u8>,
+}
+
+impl FileCursor {
+    /// At the first version at or after a position, if there is one.
+    pub(crate) fn at(file: &Arc<File>, at: Position<'_>, access: Access) -> Result<Option<Self>> {
+        let (cursor, is_before) = Self::near(file, at, access)?;
+        Ok(Some(cursor).filter(|_| !is_before))
+    }
+
+    /// At the last version before a position, if there is one.
+    pub(crate) fn before(
+        file: &Arc<File>,
+        position: Position<'_>,
+        access: Access,
+    ) -> Result<Option<Self>> {
+        let (mut cursor, is_before) = Self::near(file, position, access)?;
+        Ok((is_before || cursor.step_back()?).then_some(cursor))
+    }
+
+    /// At the first version at or after a position, or else with `true` at the file's last.
+    fn near(file: &Arc<File>, position: Position<'_>, access: Access) -> Result<(Self, bool)> {
+        let root = file.root()?;
+        let mut key = Vec::new();
+        let group = root.groups.last.rank(position, &mut key).min(root.groups.count - 1);
+        let blocks = Blocks::open(file, root, access, group, position)?;
+        let rank = blocks.block.positions.rank(position, &mut key);
+        let last = blocks.block.positions.count - 1;
+        let stamp = Stamp::default();
+        let mut cursor =
+            Self { blocks, row: 0, key, stamp, columns: Vec::new(), value: Vec::new() };
+        cursor.go_to(rank.min(last));
+        Ok((cursor, rank > last))
+    }
+
+    #[inline]
+    pub(crate) fn key(&self) -> &[u8] {
+        &self.key
+    }
+
+    #[inline]
+    pub(crate) fn stamp(&self) -> Stamp {
+        self.stamp
+    }
+
+    #[inline]
+    pub(crate) fn position(&self) -> Position<'_> {
+        (&self.key, Reverse(self.stamp.written))
+    }
+
+    pub(crate) fn is_deletion(&self) -> bool {
+        self.blocks.block.form(self.row) == Form::Deletion
+    }
+
+    pub(crate) fn version(&mut self) -> Result<Version<'_>> {
+        let form = self.blocks.block.form(self.row);
+        if form == Form::Deletion {
+            return Ok(Version { key: &self.key, stamp: self.stamp, value: None });
+        }
+        if self.columns.is_empty() {
+            let columns = (0..self.blocks.block.chunks.len()).map(|it| self.blocks.column(it));
+            self.columns = columns.collect::<Result<_>>()?;
+        }
+        let Self { blocks, row, key, columns, value, .. } = self;
+        let append = |column: usize, out: &mut Vec<u8>| columns[column].append(*row, || &*key, out);
+        value.clear();
+        if let Form::Row(header) = form {
+            rows::join(header, &blocks.root.widths, value, append);
+        }
+        append(blocks.root.widths.len(), value);
+        Ok(Version { key: &self.key, stamp: self.stamp, value: Some(&self.value) })
+    }
+
+    /// Goes to the next version. It returns false and stays if there is none.
+    #[inline]
+    pub(crate) fn step(&mut self) -> Result<bool> {
+        if self.row + 1 < self.blocks.block.positions.count {
+            self.go_to(self.row + 1);
+        } else if self.blocks.step()? {
+            self.columns.clear();
+            self.go_to(0);
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// Goes to the previous version. It returns false and stays if there is none.
+    #[inline]
+    pub(crate) fn step_back(&mut self) -> Result<bool> {
+        if self.row > 0 {
+            self.go_to(self.row - 1);
+        } else if self.blocks.step_back()? {
+            self.columns.clear();
+            self.go_to(self.blocks.block.positions.count - 1);
+        } else {
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    #[inline]
+    fn go_to(&mut self, row: usize) {
+        self.row = row;
+        self.blocks.block.positions.read_key(row, &mut self.key);
+        self.stamp = self.blocks.block.stamp(row);
+    }
+}

@@ -1,0 +1,183 @@
+//! Writes a file in memory, from versions that come in their order.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use common::ids::Timestamp;
+
+use super::filter::FilterBuilder;
+use super::index::{IndexBuilder, Root};
+use super::page::{Section, Sections};
+use super::{FileId, FileSummary};
+use crate::block::{BLOCK_VERSIONS_MAX, BlockBuilder};
+use crate::chunk::{Bounds, NO_NUMBERS};
+use crate::rows::Width;
+use crate::version::Version;
+
+/// Each chunk has a header, so the blocks of a wide table have at least so many bytes for a column.
+const COLUMN_BYTES_MIN: usize = 64;
+/// A block takes at most so many times its size before encoding, which bounds a reader's work.
+const COMPRESSION_MAX: usize = 16;
+/// The index of a group and its filter stay small also if its blocks compress to nothing.
+const GROUP_BLOCKS_MAX: usize = 64;
+
+/// The length of the part of a key that a filter has.
+pub type FilteredPrefix = dyn Fn(&[u8]) -> usize + Send + Sync;
+
+/// How the files of a relation are written.
+#[derive(Clone)]
+pub struct FileOptions {
+    /// The columns of its rows. Other values are stored too, but not column by column.
+    pub widths: Vec<Width>,
+    /// With it, the filters have the indexed columns of an index's keys, and not the whole keys.
+    /// Every key that begins with a prefix which it has given must get the same length.
+    pub filtered_prefix: Option<Arc<FilteredPrefix>>,
+    /// The stored sizes at which a block, a group of blocks and a file end.
+    pub block_bytes: usize,
+    pub group_bytes: usize,
+    pub file_bytes: usize,
+}
+
+impl FileOptions {
+    /// For a table, whose scans gain from large blocks.
+    pub fn of_table(widths: Vec<Width>) -> Self {
+        Self {
+            block_bytes: (16 << 10).max(widths.len() * COLUMN_BYTES_MIN),
+            widths,
+            filtered_prefix: None,
+            group_bytes: 256 << 10,
+            file_bytes: 64 << 20,
+        }
+    }
+
+    /// For an index, which is mostly read at scattered places.
+    pub fn of_index(widths: Vec<Width>, filtered_prefix: Option<Arc<FilteredPrefix>>) -> Self {
+        Self { filtered_prefix, block_bytes: 4 << 10, ..Self::of_table(widths) }
+    }
+}
+
+/// See the module.
+pub struct FileWriter {
+    options: FileOptions,
+    pub(crate) sections: Sections,
+    block: BlockBuilder,
+    /// How many bytes of keys and values fill a block, judging by the last one.
+    block_input_bytes: usize,
+    blocks: IndexBuilder,
+    filter: FilterBuilder,
+    /// The size of the file when the present group began, and the bounds of its columns.
+    group_start: usize,
+    group_bounds: Vec<Bounds>,
+    groups: IndexBuilder,
+    bounds: Vec<Vec<Bounds>>,
+    summary: FileSummary,
+    last_written: Timestamp,
+}
+
+impl FileWriter {
+    pub fn new(id: FileId, options: &FileOptions) -> Self {
+        Self {
+            options: options.clone(),
+            sections: Sections::new(id),
+            block: BlockBuilder::new(&options.widths),
+            block_input_bytes: options.block_bytes,
+            blocks: IndexBuilder::new(),
+            filter: FilterBuilder::default(),
+            group_start: 0,
+            group_bounds: vec![NO_NUMBERS; options.widths.len()],
+            groups: IndexBuilder::new(),
+            bounds: Vec::new(),
+            summary: FileSummary { oldest: Timestamp::MAX, ..FileSummary::default() },
+            last_written: Timestamp::MAX,
+        }
+    }
+
+    /// Whether this key belongs into the next file. The versions of one key stay in one.
+    pub fn is_full_before(&self, key: &[u8]) -> bool {
+        self.sections.total() >= self.options.file_bytes.max(1) && key != self.summary.last_key
+    }
+
+    /// Adds a version, which must come after all others.
+    pub fn push(&mut self, version: &Version<'_>) {
+        let is_first = self.summary.versions == 0;
+        let last = (&*self.summary.last_key, Reverse(self.last_written));
+        assert!(is_first || last < version.position(), "versions are written in their order");
+        // A large value gets a block of its own, so that reads of its neighbours by key leave it out.
+        let bytes = version.key.len() + version.value.map_or(0, <[u8]>::len);
+        if self.block.count() == BLOCK_VERSIONS_MAX
+            || (self.block.count() > 0 && self.block.bytes() + bytes > self.block_input_bytes)
+        {
+            self.end_block();
+            if self.is_group_full() {
+                self.end_group();
+            }
+        }
+        self.block.push(version);
+        let filtered = self.options.filtered_prefix.as_ref().map(|prefix| prefix(version.key));
+        self.filter.push(&version.key[..filtered.unwrap_or(version.key.len())]);
+
+        let summary = &mut self.summary;
+        if is_first {
+            summary.first_key = version.key.to_vec();
+        }
+        summary.superseded += u64::from(!is_first && summary.last_key == version.key);
+        version.key.clone_into(&mut summary.last_key);
+        summary.versions += 1;
+        summary.deletions += u64::from(version.value.is_none());
+        summary.oldest = summary.oldest.min(version.stamp.written);
+        summary.newest = summary.newest.max(version.stamp.written);
+        summary.tags.extend(version.stamp.tag);
+        self.last_written = version.stamp.written;
+    }
+
+    /// The file in pieces that are to be stored one after the other; `None` without any version.
+    pub fn finish(mut self) -> Option<Vec<Vec<u8>>> {
+        if self.summary.versions == 0 {
+            return None;
+        }
+        self.end_block();
+        self.end_group();
+        let mut root = self.groups.finish();
+        let FileOptions { widths, filtered_prefix, .. } = &self.options;
+        Root::encode(
+            filtered_prefix.is_some(),
+            widths,
+            &self.bounds,
+            &self.block.symbols,
+            &mut root,
+        );
+        self.sections.push(Section::Root, root);
+        self.sections.push(Section::Summary, self.summary.encode());
+        Some(self.sections.finish())
+    }
+
+    fn is_group_full(&self) -> bool {
+        self.sections.total() - self.group_start >= self.options.group_bytes
+            || self.blocks.count() >= GROUP_BLOCKS_MAX
+    }
+
+    fn end_block(&mut self) {
+        let input = self.block.bytes();
+        let block = self.block.finish(&mut self.group_bounds);
+        let encoded = block.narrow.len() + block.wide.len();
+        let target = self.options.block_bytes;
+        self.block_input_bytes =
+            (input.saturating_mul(target) / encoded).clamp(target, target * COMPRESSION_MAX);
+        self.sections.push(Section::Narrow, block.narrow);
+        if !block.wide.is_empty() {
+            self.sections.push(Section::Wide, block.wide);
+        }
+        let ends = [Section::Narrow, Section::Wide].map(|section| self.sections.end(section));
+        self.blocks.push(&self.summary.last_key, self.last_written, ends);
+    }
+
+    fn end_group(&mut self) {
+        self.sections.push(Section::Index, self.blocks.finish());
+        self.sections.push(Section::Filter, self.filter.finish());
+        let ends = [Section::Index, Section::Filter].map(|section| self.sections.end(section));
+        self.groups.push(&self.summary.last_key, self.last_written, ends);
+        let fresh = vec![NO_NUMBERS; self.options.widths.len()];
+        self.bounds.push(std::mem::replace(&mut self.group_bounds, fresh));
+        self.group_start = self.sections.total();
+    }
+}

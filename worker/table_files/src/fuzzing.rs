@@ -1,0 +1,118 @@
+//! Entry points for fuzzers. Each takes any bytes, and panics only on a bug.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use common::ids::{Timestamp, TransactionId};
+
+use crate::error::Result;
+use crate::{
+    Access, Fate, File, FileId, FileOptions, FileWriter, KeySpan, MergePolicy, PageCache,
+    Retention, Runs, Stamp, Version, Width,
+};
+
+const ID: FileId = FileId(7);
+const WIDTHS: [Width; 4] = [Width::Fixed(4), Width::Varying, Width::Decimal, Width::Fixed(16)];
+/// A reader stops after so many versions, since a few wrong bytes can claim very many.
+const VERSIONS_MAX: usize = 2_000;
+
+/// Stores the pieces between the bytes 0xfe as values, which must all come back.
+pub fn values(bytes: &[u8]) {
+    let values: Vec<&[u8]> = bytes.split(|byte| *byte == 0xfe).collect();
+    let mut writer = writer();
+    for (key, value) in (0_u32..).zip(&values) {
+        let stamp = Stamp::default();
+        writer.push(&Version { key: &key.to_be_bytes(), stamp, value: Some(value) });
+    }
+    let runs =
+        Runs::default().with_flush(Vec::from_iter(open(writer).expect("the file is intact")));
+    let mut cursor = runs.cursor(KeySpan::ALL, false, Access::Random).expect("the file is intact");
+    for value in values {
+        assert!(cursor.step().is_ok_and(|has_version| has_version));
+        assert_eq!(cursor.version().ok().and_then(|version| version.value), Some(value));
+    }
+}
+
+/// Reads a file whose pages have valid checksums and wrong contents. Each four bytes of the input
+/// are one change: the number of a page, an offset in it, and the byte that is put there.
+pub fn pages(bytes: &[u8]) {
+    let changes = bytes.as_chunks::<4>().0.to_vec();
+    let mut writer = writer();
+    let mut page = 0_u8;
+    writer.sections.tamper = Some(Box::new(move |contents| {
+        for [_, low, high, byte] in changes.iter().filter(|change| change[0] % 32 == page % 32) {
+            let offset = usize::from(u16::from_le_bytes([*low, *high])) % contents.len();
+            contents[offset] = *byte;
+        }
+        page = page.wrapping_add(1);
+    }));
+    for number in 0..200_u8 {
+        let text = format!("the text of row {} ", number % 150).repeat(6);
+        let nulls = if number % 7 == 0 { 0b1000 } else { 0 };
+        let header = [1, 4, 0, nulls, number % 5, 0, number % 5, 0, text.len() as u8];
+        let row = [&header, text.as_bytes(), &[2, number, 1], &[number; 16]].concat();
+        let tag = (number % 9 == 0).then_some(TransactionId(3));
+        let stamp = Stamp { written: Timestamp(1_000 - u64::from(number)), tag };
+        let value = (number % 11 != 0).then_some(&*row);
+        writer.push(&Version { key: &[number / 2; 16], stamp, value });
+    }
+    // Any error is right, and so is any row.
+    if let Ok(Some(file)) = open(writer) {
+        drop(read(&file));
+    }
+}
+
+fn writer() -> FileWriter {
+    let table = FileOptions::of_table(WIDTHS.to_vec());
+    FileWriter::new(ID, &FileOptions { block_bytes: 2 << 10, group_bytes: 3 << 10, ..table })
+}
+
+fn open(writer: FileWriter) -> Result<Option<Arc<File>>> {
+    let bytes = writer.finish().map(|pieces| Bytes::from(pieces.concat()));
+    bytes.map(|it| File::open(ID, it.len() as u64, it, &PageCache::new(1 << 20))).transpose()
+}
+
+fn clean(runs: &Runs) -> Result<()> {
+    let retention = Retention { oldest: Timestamp(900), fate: &|_, at| Fate::Committed(at) };
+    let Some(merge) = runs.next_cleanup(&MergePolicy::default(), retention) else { return Ok(()) };
+    let mut rewrite = merge.rewrite();
+    let mut files = Vec::new();
+    while let mut writer = writer()
+        && rewrite.fill(&mut writer, retention)?
+    {
+        files.extend(open(writer)?);
+    }
+    assert!(runs.with_merge(rewrite, files).is_some());
+    Ok(())
+}
+
+/// Reads in every way. An error ends only the way in which it has come.
+fn read(file: &Arc<File>) -> Result<()> {
+    drop(file.verify());
+    let runs = Runs::default().with_flush(vec![Arc::clone(file)]);
+    for key in (0..100).step_by(9) {
+        drop(runs.find(&[key; 16], Timestamp::MAX, |stamp| stamp.tag.is_none(), |_| ()));
+    }
+    drop(file.scan_columns(&[][..]..&[0xff][..], &[], |mut scan| {
+        for position in 0..WIDTHS.len() {
+            let Some(column) = scan.column(position)? else { continue };
+            column.append_numbers(&mut Vec::new());
+            for row in scan.rows().take(VERSIONS_MAX) {
+                column.append(row, || scan.key(row), &mut Vec::new());
+            }
+        }
+        Ok(true)
+    }));
+    let narrowed = runs.without(KeySpan { lo: &[20], hi: Some(&[30]) });
+    drop(clean(&narrowed.with_flush(vec![Arc::clone(file)])));
+    for (reverse, access) in [(false, Access::Sequential), (true, Access::Random)] {
+        let mut cursor = runs.cursor(KeySpan::ALL, reverse, access)?;
+        for _ in 0..VERSIONS_MAX {
+            if !cursor.step()? {
+                break;
+            }
+            cursor.version()?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,177 @@
+//! The versions of several runs in one order, forwards or backwards.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::{KeySpan, Run, Runs, overlapping};
+use crate::error::{FileError, Result};
+use crate::file::{Access, FileCursor};
+use crate::version::{Stamp, Version, start_of};
+
+/// It begins before its first version. After an error it must be dropped.
+pub struct RunsCursor<'a> {
+    walk: Walk<'a>,
+    /// The runs that have versions left, from new to old.
+    runs: Vec<RunCursor>,
+    /// The run whose version the cursor is at.
+    current: Option<usize>,
+    /// Whether an older run is at the same position.
+    has_duplicates: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Walk<'a> {
+    keys: KeySpan<'a>,
+    reverse: bool,
+    access: Access,
+    /// Whether the keys are those of one filtered prefix.
+    is_prefix: bool,
+}
+
+struct RunCursor {
+    run: Run,
+    /// The slices that have not been opened.
+    slices: Range<usize>,
+    /// The slice that `file` is in.
+    slice: usize,
+    file: FileCursor,
+}
+
+impl Runs {
+    /// A cursor over some keys. In `reverse` it also has each key's versions from old to new.
+    pub fn cursor<'a>(
+        &self,
+        keys: KeySpan<'a>,
+        reverse: bool,
+        access: Access,
+    ) -> Result<RunsCursor<'a>> {
+        RunsCursor::open(&self.runs, Walk { keys, reverse, access, is_prefix: false })
+    }
+
+    /// A cursor over keys that all have the [filtered prefix](crate::FileOptions::filtered_prefix)
+    /// `keys.lo`. It reads no block of a file whose filter lacks that.
+    pub fn prefix_cursor<'a>(&self, keys: KeySpan<'a>) -> Result<RunsCursor<'a>> {
+        let walk = Walk { keys, reverse: false, access: Access::Random, is_prefix: true };
+        RunsCursor::open(&self.runs, walk)
+    }
+}
+
+impl RunsCursor<'static> {
+    pub(super) fn of_merge(runs: &[Run]) -> Result<Self> {
+        let access = Access::Sequential;
+        Self::open(runs, Walk { keys: KeySpan::ALL, reverse: false, access, is_prefix: false })
+    }
+}
+
+impl<'a> RunsCursor<'a> {
+    fn open(runs: &[Run], walk: Walk<'a>) -> Result<Self> {
+        let mut cursors = Vec::new();
+        for run in runs {
+            let mut slices = overlapping(run, walk.keys);
+            if let Some((slice, file)) = walk.enter(run, &mut slices)? {
+                cursors.push(RunCursor { run: Arc::clone(run), slices, slice, file });
+            }
+        }
+        Ok(Self { walk, runs: cursors, current: None, has_duplicates: false })
+    }
+
+    /// Goes to the first or the next version, and returns whether there is one.
+    pub fn step(&mut self) -> Result<bool> {
+        if let Some(current) = self.current.take() {
+            // An older run's version at the same position is hidden, and is passed with this one.
+            for older in (current + 1..self.runs.len()).rev().filter(|_| self.has_duplicates) {
+                if self.runs[older].file.position() == self.runs[current].file.position()
+                    && !self.runs[older].step(self.walk)?
+                {
+                    self.runs.remove(older);
+                }
+            }
+            if !self.runs[current].step(self.walk)? {
+                self.runs.remove(current);
+            }
+        }
+        let Some(first) = self.runs.first() else { return Ok(false) };
+        let (mut current, mut position) = (0, first.file.position());
+        self.has_duplicates = false;
+        for (index, run) in self.runs.iter().enumerate().skip(1) {
+            let order = run.file.position().cmp(&position);
+            if order.is_eq() {
+                self.has_duplicates = true;
+            } else if order.is_gt() == self.walk.reverse {
+                (current, position) = (index, run.file.position());
+            }
+        }
+        self.current = Some(current);
+        Ok(true)
+    }
+
+    pub fn key(&self) -> &[u8] {
+        self.runs[self.at()].file.key()
+    }
+
+    pub fn stamp(&self) -> Stamp {
+        self.runs[self.at()].file.stamp()
+    }
+
+    pub fn is_deletion(&self) -> bool {
+        self.runs[self.at()].file.is_deletion()
+    }
+
+    /// The version with its row, which is put together now.
+    pub fn version(&mut self) -> Result<Version<'_>> {
+        let current = self.at();
+        self.runs[current].file.version()
+    }
+
+    fn at(&self) -> usize {
+        self.current.expect("the last step has found a version")
+    }
+}
+
+impl RunCursor {
+    /// Returns false if the run has no further version.
+    #[inline]
+    fn step(&mut self, walk: Walk<'_>) -> Result<bool> {
+        let has_moved = if walk.reverse { self.file.step_back()? } else { self.file.step()? };
+        if has_moved && walk.goes_on(self.run[self.slice].span(), self.file.key()) {
+            return Ok(true);
+        }
+        let Some(next) = walk.enter(&self.run, &mut self.slices)? else { return Ok(false) };
+        (self.slice, self.file) = next;
+        Ok(true)
+    }
+}
+
+impl Walk<'_> {
+    /// Opens slices until one has a version. A narrowed slice may have none.
+    fn enter(&self, run: &Run, slices: &mut Range<usize>) -> Result<Option<(usize, FileCursor)>> {
+        while let Some(index) = if self.reverse { slices.next_back() } else { slices.next() } {
+            let slice = &run[index];
+            if self.is_prefix && !slice.file.may_have_prefix(self.keys.lo)? {
+                continue;
+            }
+            let cursor = if self.reverse {
+                let end = self.keys.hi.map_or(&*slice.hi, |hi| hi.min(&slice.hi));
+                FileCursor::before(&slice.file, start_of(end), self.access)?
+            } else {
+                FileCursor::at(&slice.file, start_of(self.keys.lo.max(&slice.lo)), self.access)?
+            };
+            if let Some(cursor) = cursor.filter(|it| self.goes_on(slice.span(), it.key())) {
+                if !(&*slice.lo..&*slice.hi).contains(&cursor.key()) {
+                    return Err(FileError::Malformed("a file's index leads to other keys"));
+                }
+                return Ok(Some((index, cursor)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a key is before the far ends of the walk and of a slice.
+    #[inline]
+    fn goes_on(&self, slice: KeySpan<'_>, key: &[u8]) -> bool {
+        [slice, self.keys].iter().all(|keys| match self.reverse {
+            true => keys.lo <= key,
+            false => keys.hi.is_none_or(|hi| key < hi),
+        })
+    }
+}
