@@ -5,7 +5,7 @@ use std::io;
 use common::error::SqlError;
 use common::sqlstate::SqlState;
 
-use crate::file::FileId;
+use crate::file_id::FileId;
 
 /// Any failure of this crate.
 #[derive(Debug, thiserror::Error)]

@@ -17,7 +17,7 @@
 //!
 //! A file names no directory, shard or relation, so it can be shipped and shared as it is.
 
-use std::fmt::{Debug, Display};
+use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -26,6 +26,7 @@ use bytes::Bytes;
 
 use crate::cache::PageCache;
 use crate::error::{FileError, Result};
+use crate::file_id::FileId;
 use crate::version::start_of;
 
 mod blocks;
@@ -44,16 +45,6 @@ use page::{Footer, Section};
 pub use scan::{ColumnBounds, ColumnScan};
 pub use summary::FileSummary;
 pub use writer::{FileOptions, FileWriter, FilteredPrefix};
-
-/// A random number that no other file has. Every checksum depends on it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct FileId(pub u128);
-
-impl Display for FileId {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:032x}", self.0)
-    }
-}
 
 /// Where the bytes of a file are.
 pub trait Source: Send + Sync + Debug {

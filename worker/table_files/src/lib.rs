@@ -32,6 +32,7 @@ mod chunk;
 mod codec;
 mod error;
 mod file;
+mod file_id;
 #[doc(hidden)]
 pub mod fuzzing;
 mod rows;
@@ -42,9 +43,10 @@ pub use cache::PageCache;
 pub use chunk::Column;
 pub use error::FileError;
 pub use file::{
-    Access, ColumnBounds, ColumnScan, File, FileId, FileOptions, FileSummary, FileWriter,
-    FilteredPrefix, Source,
+    Access, ColumnBounds, ColumnScan, File, FileOptions, FileSummary, FileWriter, FilteredPrefix,
+    Source,
 };
+pub use file_id::FileId;
 pub use rows::Width;
 pub use runs::{
     Fate, KeySpan, Merge, MergePolicy, Retention, Rewrite, Runs, RunsCursor, Slice, VersionFilter,

@@ -13,9 +13,9 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::FileId;
 use crate::codec::{Input, put_count};
 use crate::error::{FileError, Result};
+use crate::file_id::FileId;
 
 const MAGIC: u64 = u64::from_le_bytes(*b"partitaT");
 const FORMAT: u32 = 1;

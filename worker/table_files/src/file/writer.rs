@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use common::ids::Timestamp;
 
+use super::FileSummary;
 use super::filter::FilterBuilder;
 use super::index::{IndexBuilder, Root};
 use super::page::{Section, Sections};
-use super::{FileId, FileSummary};
 use crate::block::{BLOCK_VERSIONS_MAX, BlockBuilder};
 use crate::chunk::{Bounds, NO_NUMBERS};
+use crate::file_id::FileId;
 use crate::rows::Width;
 use crate::version::Version;
 
@@ -102,7 +103,7 @@ impl FileWriter {
         let is_first = self.summary.versions == 0;
         let last = (&*self.summary.last_key, Reverse(self.last_written));
         assert!(is_first || last < version.position(), "versions are written in their order");
-        // A large value gets a block of its own, so that reads of its neighbours by key leave it out.
+        // A large value gets a block of its own, which reads of other keys leave out.
         let bytes = version.key.len() + version.value.map_or(0, <[u8]>::len);
         if self.block.count() == BLOCK_VERSIONS_MAX
             || (self.block.count() > 0 && self.block.bytes() + bytes > self.block_input_bytes)

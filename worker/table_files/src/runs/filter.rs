@@ -30,8 +30,8 @@ pub struct Retention<'a> {
     /// no version that such a deletion would hide may be written later.
     pub oldest: Timestamp,
     /// The fate of what a transaction has written at a timestamp. It may be known late, and must be
-    /// undecided until all the transaction's writes are flushed or are being flushed. Whoever writes
-    /// a key next does so above the commit timestamp.
+    /// undecided until all the transaction's writes are flushed or are being flushed. Whoever
+    /// writes a key next does so above the commit timestamp.
     pub fate: &'a dyn Fn(TransactionId, Timestamp) -> Fate,
 }
 

@@ -1,8 +1,8 @@
 //! Chooses merges.
 //!
 //! Sizes are only compared with each other, so a trickle of small flushes costs as little for each
-//! byte as a load. The fresh runs join the top level unless that is far larger, and otherwise become
-//! a new level. A level that is too large for the one below it passes on one slice at a time.
+//! byte as a load. The fresh runs join the top level unless that is far larger, and otherwise
+//! become a new level. A level that is too large for the one below passes on a slice at a time.
 
 use super::filter::{Fate, Retention};
 use super::merge::{Input, Merge};
