@@ -29,7 +29,7 @@ use crate::index::create_index;
 use crate::permissions::statement_checks;
 use crate::role::roles;
 use crate::routine::routines;
-use crate::table::{repartition::split_merge, truncate};
+use crate::table::{create_table, repartition::split_merge, truncate};
 use crate::user_type::type_statements;
 use crate::view::{materialized, views};
 use crate::{
@@ -147,7 +147,12 @@ async fn execute_in_transaction(
             if !is_online {
                 session.begin_schema_changes().await?;
             }
-            statement_checks::of_statement(session, step)?;
+            if let Err(refusal) = statement_checks::of_statement(session, step) {
+                if let Statement::CreateTable(create) = step {
+                    create_table::check_query(session, prepared, create)?;
+                }
+                return Err(refusal);
+            }
             done = if runs_query(step) {
                 execute_open(session, prepared, step, parameters).await?
             } else {

@@ -117,10 +117,10 @@ async fn define(
             None => None,
         };
         let context = DdlContext::of(session);
-        let (schema, name) = context.new_name(&create.name, temporary)?;
-        if is_name_taken(&context.state, schema.oid, &name) {
-            return skip_or_refuse_existing(session, &name, create.if_not_exists).map(|()| None);
-        }
+        let Some((schema, name)) = free_name(session, prepared, create, &context, temporary)?
+        else {
+            return Ok(None);
+        };
         let draft = draft(session, prepared, (create, whole.as_deref()), &name, &context)?;
         let of_type = draft.of_type;
         let (draft, ancestry) =
@@ -134,7 +134,7 @@ async fn define(
         let builder = TableBuilder {
             state: &context.state,
             settings: &context.settings,
-            schema: schema.oid,
+            schema,
             name: &name,
             ids: &mut ids,
             wish,
@@ -169,6 +169,42 @@ async fn define(
         }
     }
     Err(too_many_attempts())
+}
+
+/// The schema and the name of the table; `None` if that is taken under IF NOT EXISTS.
+fn free_name(
+    session: &mut SessionState,
+    prepared: &Prepared,
+    create: &CreateTable,
+    context: &DdlContext,
+    temporary: bool,
+) -> Result<Option<(Oid, String)>, Report> {
+    let free = context.new_name(&create.name, temporary).and_then(|(schema, name)| {
+        match is_name_taken(&context.state, schema.oid, &name) {
+            true => skip_or_refuse_existing(session, &name, create.if_not_exists).map(|()| None),
+            false => Ok(Some((schema.oid, name))),
+        }
+    });
+    free.or_else(|refusal| check_query(session, prepared, create).and(Err(refusal)))
+}
+
+/// PostgreSQL binds the table's query first, so an error in that comes before one about the name
+/// or the privileges.
+pub(crate) fn check_query(
+    session: &SessionState,
+    prepared: &Prepared,
+    create: &CreateTable,
+) -> Result<(), Report> {
+    create.query().map_or(Ok(()), |query| bind(session, prepared, query).map(drop))
+}
+
+fn bind(
+    session: &SessionState,
+    prepared: &Prepared,
+    query: &Query,
+) -> Result<Arc<Prepared>, Report> {
+    let parsed = prepared.statement.with_statement(Statement::Query(Box::new(query.clone())));
+    session.prepare(&parsed, parameter_types(prepared))
 }
 
 /// How many partitions the table starts with.
@@ -312,8 +348,7 @@ fn draft(
         draft.columns.push(Column { inheritance: Inheritance::default(), ..plain });
     }
     if let Some(query) = create.query() {
-        let parsed = prepared.statement.with_statement(Statement::Query(Box::new(query.clone())));
-        let bound = session.prepare(&parsed, parameter_types(prepared))?;
+        let bound = bind(session, prepared, query)?;
         if let Some(changes) = &session.schema_changes {
             bound.bound.accesses.relations.iter().for_each(|used| changes.note_read(used.relation));
         }
