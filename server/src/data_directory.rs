@@ -12,7 +12,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use common::ids::GroupId;
-use replication::store::FOUNDED;
+use replication::store::{FOUNDED, REPLICAS};
 
 use crate::error::ServerError;
 
@@ -115,6 +115,9 @@ impl DataDirectory {
         let directory = Self { path: path.to_path_buf(), kind, is_complete, mark };
         let current = if is_complete { kind.complete() } else { kind.line(FORMAT) };
         if found.trim_end() != current.trim_end() {
+            if !found.lines().next().is_some_and(|line| line.ends_with(&format!(" {FORMAT}"))) {
+                directory.check_conversion()?;
+            }
             directory.write_mark(&format!("{current:\n<width$}", width = found.len()))?;
         }
         if let Err(error) = std::fs::set_permissions(path, Permissions::from_mode(MODE)) {
@@ -125,6 +128,15 @@ impl DataDirectory {
             );
         }
         Ok(directory)
+    }
+
+    /// Refuses rows that cannot be converted, while the release that wrote them still opens them.
+    fn check_conversion(&self) -> Result<(), ServerError> {
+        let folders = [self.path.clone(), self.part(REPLICAS)].map(std::fs::read_dir);
+        let parts = folders.into_iter().flatten().flatten().flatten();
+        storage::check_conversion(parts.map(|part| part.path())).map_err(|cause| {
+            ServerError::NotConverted { path: self.path.clone(), cause: cause.to_string() }
+        })
     }
 
     /// Takes an existing directory of any kind, to read it.

@@ -36,6 +36,8 @@ pub(crate) enum ServerError {
         path.display()
     )]
     DataFormat { path: PathBuf, found: String, expected: String },
+    #[error("data directory {} cannot be upgraded, and is unchanged: {cause}", path.display())]
+    NotConverted { path: PathBuf, cause: String },
     #[error("data directory {} is in use by another process", path.display())]
     DataInUse { path: PathBuf },
     #[error(
@@ -83,6 +85,7 @@ impl SqlError for ServerError {
             Self::DataForeign { .. }
             | Self::NoDataDirectory { .. }
             | Self::DataFormat { .. }
+            | Self::NotConverted { .. }
             | Self::TooFewWorkers { .. } => SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             Self::PartMissing { .. } | Self::Damaged { .. } => SqlState::DATA_CORRUPTED,
             Self::Connect(_) => SqlState::CONNECTION_FAILURE,

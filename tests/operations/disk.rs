@@ -44,10 +44,12 @@ fn insert_accounts(client: &mut Client, from: u32, to: u32) {
         .unwrap();
 }
 
+/// Each row has 8,000 random bytes, which do not compress.
 fn insert_wide(client: &mut Client, table: &str, from: u32, count: u32) -> Result<(), ClientError> {
     client
         .execute(&format!(
-            "INSERT INTO {table} SELECT i, repeat('x', 8000) FROM generate_series({from}, {}) i",
+            "INSERT INTO {table} SELECT i, decode(string_agg(md5(i || ' ' || j), ''), 'hex') FROM \
+             generate_series({from}, {}) i, generate_series(1, 500) j GROUP BY i",
             from + count - 1
         ))
         .map(drop)
@@ -205,8 +207,8 @@ fn drop_and_truncate_give_disk_space_back_by_themselves() {
     let (server, mut client) = start(directory.path());
     client
         .execute_all(
-            "CREATE TABLE flushed (id int PRIMARY KEY, v text); CREATE TABLE logged (id int \
-             PRIMARY KEY, v text)",
+            "CREATE TABLE flushed (id int PRIMARY KEY, v bytea); CREATE TABLE logged (id int \
+             PRIMARY KEY, v bytea)",
         )
         .unwrap();
     insert_wide(&mut client, "flushed", 1, 1_000).unwrap();
@@ -248,8 +250,8 @@ fn on_a_full_disk_reads_go_on_and_a_drop_makes_room() {
     let (server, mut client) = start(directory.path());
     client
         .execute_all(
-            "CREATE TABLE kept (id int PRIMARY KEY, v text); CREATE TABLE junk (id int PRIMARY \
-             KEY, v text)",
+            "CREATE TABLE kept (id int PRIMARY KEY, v bytea); CREATE TABLE junk (id int PRIMARY \
+             KEY, v bytea)",
         )
         .unwrap();
     insert_wide(&mut client, "kept", 1, 500).unwrap();
@@ -287,7 +289,7 @@ fn a_leader_whose_disk_fills_slowly_hands_over() {
     nodes.await_health();
     assert!(wait::until(LIMIT, || (nodes.leader(3) == 2).then_some(())).is_some());
     let mut client = nodes.client(0);
-    client.execute("CREATE TABLE junk (id int, v text) WITH (partitions = 12)").unwrap();
+    client.execute("CREATE TABLE junk (id int, v bytea) WITH (partitions = 12)").unwrap();
     for batch in 0..200 {
         let inserted = wait::until(LIMIT, || insert_wide(&mut client, "junk", batch * 20, 20).ok());
         assert!(inserted.is_some(), "batch {batch}");

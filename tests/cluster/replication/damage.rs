@@ -10,18 +10,20 @@ use tests::wait;
 
 use super::{SOON, await_rows, cluster, define, directory, extend_items, refusal, run};
 
-/// In some rows of every group, far from the rows of other tables.
+/// In some rows of every group. The rest of a row is random, so that table files have it as it is,
+/// and long, so that those are too large to share a page of the store with other tables.
 const MARK: &str = "marked-for-damage";
 const SUM: &str = "SELECT count(*), sum(length(note)) FROM notes";
-const EXPECTED: &str = "3000|600000";
+const EXPECTED: &str = "3000|2400000";
 
 /// Three stopped nodes, whose rows are all in the bases.
 fn stopped(directory: &TempDir) -> Nodes {
     let mut nodes = cluster(directory, 3);
     let notes = format!(
-        "CREATE TABLE notes (k int, id int, note text, PRIMARY KEY (k, id)) PARTITION BY HASH (k) \
-         WITH (partitions = 3); INSERT INTO notes SELECT k, id, rpad(CASE id WHEN 50 THEN \
-         '{MARK}' ELSE '' END, 200, '.') FROM generate_series(1, 30) k, generate_series(1, 100) id"
+        "CREATE TABLE notes (k int, id int, note bytea, PRIMARY KEY (k, id)) PARTITION BY HASH (k) \
+         WITH (partitions = 3); INSERT INTO notes SELECT k, id, substr(CASE id WHEN 50 THEN \
+         '{MARK}'::bytea ELSE '' END || decode(string_agg(md5(concat_ws(' ', k, id, j)), ''), 'hex'), 1, 800) \
+         FROM generate_series(1, 30) k, generate_series(1, 100) id, generate_series(1, 50) j GROUP BY k, id"
     );
     define(&nodes, &notes);
     extend_items(&mut nodes.client(0), 101);
@@ -81,7 +83,7 @@ fn damaged_pages_of_leaders_and_followers_are_replaced_from_the_last_intact_copy
     await_rows(&mut client, "SELECT count(*) FROM partita.health WHERE kind = 'damaged_copy'", "6");
     await_rows(&mut client, "SELECT count(*) FROM items", "101");
     assert_eq!(refusal(&mut client, SUM).code, "XX001");
-    assert_eq!(run(&mut client, "SELECT length(note) FROM notes WHERE k = 1 AND id = 1"), "200");
+    assert_eq!(run(&mut client, "SELECT length(note) FROM notes WHERE k = 1 AND id = 1"), "800");
     assert!(damaged.iter().all(|path| path.exists()));
     nodes.start(2);
     await_repair(nodes, &damaged);

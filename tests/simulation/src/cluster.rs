@@ -43,6 +43,8 @@ const COORDINATORS: u32 = 2;
 /// Small, so that logs and memtables are full often.
 const SEGMENT_BYTES: u64 = 32 << 10;
 const MEMTABLE_BYTES_MAX: usize = 12 << 10;
+/// Table files have a few rows, so that every level of merges is reached.
+const FILE_BYTES: usize = 1 << 10;
 const CACHE_BYTES: usize = 1 << 20;
 /// Before a node whose start failed tries again.
 const START_PAUSE: Duration = Duration::from_millis(500);
@@ -268,6 +270,7 @@ impl Cluster {
             memtable_bytes_max: MEMTABLE_BYTES_MAX,
             base_cache_bytes: CACHE_BYTES,
             column_cache_bytes: CACHE_BYTES,
+            file_bytes: FILE_BYTES,
             disk: Arc::new(disk.after_crash()),
             ..EngineOptions::new(PathBuf::from("/data"))
         })

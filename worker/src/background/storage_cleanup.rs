@@ -2,6 +2,8 @@
 //!
 //! The last catalog version whose drops are done is in shard 0's metadata, so a worker that was
 //! away catches up. The storage gives the disk space back by itself.
+//!
+//! The same task writes the shapes of relations, so that none is written after its drop.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +14,7 @@ use rpc::beat::beat;
 use storage::{Engine, Frame, Record};
 use tokio_util::sync::CancellationToken;
 
+use super::shapes::Shapes;
 use crate::commit::Job;
 use crate::core::Core;
 use crate::error::Result;
@@ -27,7 +30,11 @@ pub(crate) async fn run(core: Arc<Core>, stop: CancellationToken) {
     let mut done = CatalogVersion(stored(&core));
     // The oldest snapshot at the last look, unless that look failed.
     let mut seen = None;
+    let mut shapes = Shapes::default();
     while stop.run_until_cancelled(beat(PAUSE)).await.is_some() {
+        if let Some(Err(error)) = stop.run_until_cancelled(shapes.write(&core)).await {
+            tracing::debug!(%error, "the shapes of relations could not be written");
+        }
         // A snapshot from before a drop still reads what was there; below the oldest one nobody is
         // let in.
         let oldest = core.engine.oldest_snapshot();
@@ -63,28 +70,27 @@ fn stored(core: &Core) -> u64 {
 
 async fn drop_all(core: &Core, due: CatalogVersion, dropped: &[RelationId]) -> Result<()> {
     let (engine, shards, relations) = (Arc::clone(&core.engine), core.shards, dropped.to_vec());
-    let held = read(false, move || Ok(held(&engine, shards, &relations))).await?;
-    let drop_range =
-        |(shard, relation)| (shard, Record::DropRange { relation, lo: Bytes::new(), hi: None });
-    let mut frame: Frame = held.into_iter().map(drop_range).collect();
+    let mut frame = read(false, move || Ok(removals(&engine, shards, &relations))).await?;
     let value = Some(Bytes::copy_from_slice(&due.0.to_be_bytes()));
     frame.push((ShardId(0), Record::Metadata { key: Bytes::from_static(DONE_KEY), value }));
     core.pipeline.submit(Job::plain(frame)).await?;
     Ok(())
 }
 
-/// Where dropped rows are. A drop costs every read a little until it is carried out, so none is
-/// written for nothing.
-fn held(engine: &Engine, shards: u32, relations: &[RelationId]) -> Vec<(ShardId, RelationId)> {
-    let mut held = Vec::new();
+/// The records that remove some relations. A drop costs every read a little until it is carried
+/// out, so none is written for nothing.
+fn removals(engine: &Engine, shards: u32, relations: &[RelationId]) -> Frame {
+    let mut frame = Frame::new();
     for shard in (0..shards).map(ShardId) {
         let view = engine.view(shard);
-        held.extend(
-            relations
-                .iter()
-                .filter(|relation| view.may_have_versions(**relation))
-                .map(|relation| (shard, *relation)),
-        );
+        for &relation in relations {
+            if view.may_have_versions(relation) {
+                frame.push((shard, Record::DropRange { relation, lo: Bytes::new(), hi: None }));
+            }
+            if engine.shape(shard, relation).is_some() {
+                frame.push((shard, Record::shape(relation, None)));
+            }
+        }
     }
-    held
+    frame
 }

@@ -58,7 +58,7 @@ pub(crate) struct EntryMaker {
     plain: Option<Vec<usize>>,
     /// Positions in the stored row.
     include: Vec<usize>,
-    value_types: Vec<SqlType>,
+    pub(crate) value_types: Vec<SqlType>,
     row_types: Vec<SqlType>,
     missing: Vec<Datum>,
     /// For each position of the stored row up to the last one that is read: whether it is read, and

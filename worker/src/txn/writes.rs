@@ -16,7 +16,7 @@ use common::ids::{Oid, OwnWrites, RelationId, ShardId, Timestamp, TransactionId}
 use rpc::locks::{LockMode, LockWait};
 use rpc::worker_api::{PartitionWrites, Precondition, RowWrite, WriteOutcome};
 use smallvec::SmallVec;
-use storage::{Change, Engine, Gap, ReadOutcome};
+use storage::{Change, Engine, ReadOutcome};
 
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
@@ -276,8 +276,7 @@ impl Planner {
     ) -> Result<Step<()>> {
         let mut size = SizeChange::default();
         // The rows are locked: what is committed of them stays as it is.
-        let (view, mut gap) = (self.engine.view(part.partition.shard), Gap::default());
-        let reader = (Timestamp::MAX, self.own.map(OwnWrites::all));
+        let (view, own) = (self.engine.view(part.partition.shard), self.own.map(OwnWrites::all));
         for (write_at, write) in (0_u32..).zip(&part.writes) {
             let at = (part_at, write_at);
             let may_replace = target.is_table && write.row.is_some() && self.may_replace(part);
@@ -290,7 +289,7 @@ impl Planner {
             let old = match earlier {
                 Some(row) => row.map(|row| (Timestamp::MAX, row)),
                 None if !must_read => None,
-                None => match view.get_in_order(part.relation, &write.key, reader, &mut gap)? {
+                None => match view.get(part.relation, &write.key, Timestamp::MAX, own)? {
                     ReadOutcome::Missing => None,
                     ReadOutcome::Row { version, value } => Some((version, value)),
                     ReadOutcome::Undecided(transaction) => return Ok(Step::Undecided(transaction)),

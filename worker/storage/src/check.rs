@@ -1,20 +1,20 @@
 //! Verifying a data directory without changing it.
 //!
-//! Every page that a base uses and every frame of the log is read. Free pages, the zeros after the
-//! log's end and `RESERVE` are not looked at: nothing ever reads them. A torn tail after the synced
-//! end of the log is what a crash leaves, and no problem.
+//! Every page that a base uses and every frame of the log is read. Free pages, table files that no
+//! manifest names, the zeros after the log's end and `RESERVE` are not looked at: nothing ever
+//! reads them. A torn tail after the synced end of the log is what a crash leaves, and no problem.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use common::ids::{LogPosition, ShardId};
 
-use crate::base::BaseFiles;
+use crate::base::{BaseFiles, Manifest};
 use crate::checkpoint_file::CheckpointState;
 use crate::directory;
 use crate::directory::{Format, Identity};
-use crate::disk::{Disk, ReadOnlyDisk};
+use crate::disk::{Disk, ReadOnlyDisk, RealDisk};
 use crate::error::StorageError;
 use crate::log::LogFiles;
 use crate::record::Record;
@@ -35,6 +35,30 @@ pub fn check(dir: &Path) -> Result<Vec<StorageError>, StorageError> {
         Ok(None) => vec![StorageError::Missing { path: dir.join(directory::FORMAT) }],
         Err(problem) => vec![problem],
     })
+}
+
+/// Fails, without a change, if the bases of version 0.1.0 or earlier in some directories could not
+/// be converted: a page is damaged, or the disk has no room for the largest one of each directory.
+/// Such damage has failed only some reads so far, and would now stop the start.
+pub fn check_conversion(dirs: impl IntoIterator<Item = PathBuf>) -> Result<(), StorageError> {
+    let mut needed = 0;
+    for dir in dirs {
+        let disk: Arc<dyn Disk> = Arc::new(ReadOnlyDisk);
+        // The opening reports what else is wrong, and checks format 1 by itself.
+        let Ok(Some(Format::Current(identity))) = Format::read(&*disk, &dir) else { continue };
+        let (bases, mut largest) = (BaseFiles::offline(disk, &dir, identity.id), 0);
+        for shard in bases.list()? {
+            let store = bases.inspect(shard, Some(0))?;
+            if !store.has_manifest()? {
+                largest = largest.max(store.allocated()?);
+            }
+        }
+        needed += largest;
+        if RealDisk.space(&dir).is_some_and(|space| space.available < needed) {
+            return Err(StorageError::NoRoom { path: dir });
+        }
+    }
+    Ok(())
 }
 
 /// What an inspection has found.
@@ -72,15 +96,13 @@ pub(crate) fn inspect(disk: &Arc<dyn Disk>, directory: &Path, format: Format) ->
             .is_none_or(|state| findings.note(sync_marker.check_against(state)).is_some());
         mark = is_of_same_age.then(|| sync_marker.mark());
     }
-    let bases = BaseFiles::offline(
-        Arc::clone(disk),
-        directory,
-        format.identity().map_or(0, |identity| identity.id),
-    );
+    let id = format.identity().map_or(0, |identity| identity.id);
+    let bases = Arc::new(BaseFiles::offline(Arc::clone(disk), directory, id));
     let listed = findings.note(bases.list()).unwrap_or_default();
     let mut applied = Applied::new();
     for (shard, sequence_min) in state.clone().unwrap_or_default().expected_bases(listed) {
-        applied.insert(shard, findings.note(inspect_base(&bases, format, shard, sequence_min)));
+        let inspected = inspect_base(&bases, format, (shard, sequence_min), &mut findings);
+        applied.insert(shard, findings.note(inspected));
     }
     let position = state.map(|state| state.position);
     let log = Log { disk, directory, identity: format.identity(), mark };
@@ -94,19 +116,27 @@ pub(crate) fn inspect(disk: &Arc<dyn Disk>, directory: &Path, format: Format) ->
 }
 
 fn inspect_base(
-    bases: &BaseFiles,
+    bases: &Arc<BaseFiles>,
     format: Format,
-    shard: ShardId,
-    sequence_min: u64,
+    (shard, sequence_min): (ShardId, u64),
+    findings: &mut Findings,
 ) -> Result<LogPosition, StorageError> {
     let is_format_1 = match format {
         Format::First => true,
         Format::Incomplete(_) => bases.is_format_1(shard)?,
         Format::Current(_) => false,
     };
-    let base = bases.inspect(shard, (!is_format_1).then_some(sequence_min))?;
-    base.check_headers()?;
-    Ok(base.state()?.applied)
+    let store = bases.inspect(shard, (!is_format_1).then_some(sequence_min))?;
+    findings.note(store.check_headers());
+    let applied = store.state()?.applied;
+    if store.has_manifest()? {
+        let manifest = Manifest::load(bases.tables(store))?;
+        let mut seen = HashSet::new();
+        for file in manifest.files().filter(|file| seen.insert(file.id())) {
+            findings.note(file.verify().map_err(|error| manifest.tables.error(error)));
+        }
+    }
+    Ok(applied)
 }
 
 /// The log that is inspected.

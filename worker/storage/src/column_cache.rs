@@ -1,10 +1,10 @@
 //! Columns of the base, kept in memory for scans.
 //!
-//! A base keeps rows; a scan that has turned a range of them into columns keeps these as
+//! A scan that has decoded a range of the base into Arrow columns keeps these as
 //! a [`Block`], and the next scan takes them as they are, without a copy. A block has what every
 //! reader with a recent enough snapshot finds in the base between two keys: of each key the newest
 //! version, unless that is a deletion. It is made only of ranges where each tagged version is
-//! committed, so no decision of a transaction changes it; a reader whose snapshot is older than the
+//! decided, so no decision of a transaction changes it; a reader whose snapshot is older than the
 //! block's newest version reads the rows.
 //!
 //! # Which blocks are valid
@@ -405,14 +405,14 @@ impl Blocks {
 pub(crate) struct Survivors(Vec<(Arc<Block>, bool)>);
 
 impl Survivors {
-    /// A key's row changes.
-    pub(crate) fn touch(&mut self, relation: RelationId, key: &[u8]) {
-        let after =
-            self.0.partition_point(|(block, _)| (block.relation, &*block.lo) <= (relation, key));
-        if let Some((block, survives)) = after.checked_sub(1).and_then(|at| self.0.get_mut(at))
-            && block.contains(relation, key)
-        {
-            *survives = false;
+    /// The rows of some keys change, which come in their order.
+    pub(crate) fn touch<'a>(&mut self, relation: RelationId, keys: impl Iterator<Item = &'a [u8]>) {
+        let first = self.0.partition_point(|(block, _)| block.relation < relation);
+        let own = self.0[first..].iter_mut().take_while(|(block, _)| block.relation == relation);
+        let mut keys = keys.peekable();
+        for (block, survives) in own {
+            while keys.next_if(|key| **key < *block.lo).is_some() {}
+            *survives &= !keys.peek().is_some_and(|key| block.contains(relation, key));
         }
     }
 

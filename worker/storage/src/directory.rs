@@ -6,7 +6,8 @@
 //! | `CHECKPOINT` | where recovery begins, and the least sequence number of each base | its number in `SYNCED` |
 //! | `SYNCED` | which segments the log has and how far it is durable | its number in `CHECKPOINT` |
 //! | `log/<position>.seg` | frames | `SYNCED` |
-//! | `base/<shard>.redb` | what checkpoints have flushed | `CHECKPOINT` |
+//! | `base/<shard>.redb` | the manifest of a shard's table files, and the small ones | `CHECKPOINT` |
+//! | `base/<shard>-<id>.table` | a table file | its id, which seeds its checksums, and its length in the manifest |
 //! | `LOCK` | locked while an engine is open | |
 //! | `RESERVE` | disk space for the day when there is no other | |
 //!

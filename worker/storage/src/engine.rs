@@ -1,8 +1,9 @@
 //! The engine: a directory with a log and bases, opened by one process at a time.
 //!
 //! The module `directory` lists its files. This folder has the code that works on the engine's
-//! shared state: `recovery` builds it at opening, `checkpoint` flushes the memtables, `compaction`
-//! returns disk space, and `background` schedules those two. `options` has the settings.
+//! shared state: `recovery` builds it at opening, `checkpoint` flushes the memtables, `reclaim`
+//! returns disk space, and `background` schedules those two. `merges` schedules each `merge_job`.
+//! `options` has the settings.
 //!
 //! One mutex serialises the writing and applying of frames. Durable frames are synced between the
 //! two, without that mutex but under one of their own, so that provisional writes go on meanwhile.
@@ -10,7 +11,7 @@
 //! memtables, when everything that is written is applied. Memory is bounded: appends wait while a
 //! checkpoint is behind by more than twice the configured size, and fail when checkpoints fail.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -37,14 +38,18 @@ use crate::view::{Layers, View};
 mod background;
 mod checkpoint;
 mod committed;
-mod compaction;
 mod damage;
+mod merge_job;
+mod merges;
 mod options;
+mod reclaim;
 mod recovery;
+mod shapes;
 
 pub(crate) use background::Control;
 use checkpoint::Checkpointer;
 pub use damage::ScrubPosition;
+use merges::Merges;
 pub use options::EngineOptions;
 
 /// Memtables of less than this part of their limit are not flushed before their time.
@@ -72,8 +77,10 @@ pub struct EngineStats {
     pub log_bytes: u64,
     /// Memory of all memtables, frozen ones included.
     pub memtable_bytes: u64,
-    /// The length of all base files.
+    /// The length of all files of the bases.
     pub base_bytes: u64,
+    /// The relations that wait for a merge or have one under way, counted in each shard.
+    pub pending_merges: u64,
     /// Memory of the columns that scans left.
     pub column_bytes: u64,
     /// Memory of the leaves that reads left.
@@ -95,8 +102,15 @@ pub(crate) struct Shard {
 /// syncing, append, control.
 #[derive(Debug)]
 pub(crate) struct Shared {
+    /// For the threads that it starts.
+    pub(crate) this: Weak<Self>,
     pub(crate) directory: PathBuf,
-    pub(crate) bases: BaseFiles,
+    pub(crate) bases: Arc<BaseFiles>,
+    pub(crate) merges: Merges,
+    /// Whether intents in table files keep many outcomes from being forgotten.
+    pub(crate) remembers_too_much: AtomicBool,
+    /// See [`Engine::take_flushed`].
+    pub(crate) flushed: Mutex<BTreeSet<(ShardId, RelationId)>>,
     pub(crate) space: Arc<Space>,
     pub(crate) sync_marker: SyncMarker,
     pub(crate) memtable_bytes_max: AtomicUsize,
@@ -215,7 +229,8 @@ impl Engine {
     /// Opens or makes a data directory, and recovers what the log has.
     pub fn open(options: EngineOptions) -> Result<Arc<Self>, StorageError> {
         let segment_bytes = options.segment_bytes;
-        let shared = Arc::new(recovery::open(options)?);
+        let opened = recovery::open(options)?;
+        let shared = Arc::new_cyclic(|this| Shared { this: Weak::clone(this), ..opened });
         let start = |shared: Arc<Shared>| {
             let preloader = Arc::new(background::Preloader(Arc::downgrade(&shared)));
             shared.bases.leaves.preloader.get_or_init(|| preloader.into());
@@ -228,7 +243,8 @@ impl Engine {
         let thread = if shared.has_thread { Some(start(Arc::clone(&shared))?) } else { None };
         let observer = ArcSwapOption::empty();
         let engine = Arc::new(Self { shared, thread: Mutex::new(thread), segment_bytes, observer });
-        engine.shared.request_work(true);
+        engine.shared.request_work(&[]);
+        engine.shared.wake(|control| (control.reclaim, control.tidy) = (true, true));
         Ok(engine)
     }
 
@@ -238,7 +254,7 @@ impl Engine {
     pub fn append(&self, frames: &[Frame]) -> Result<LogPosition, StorageError> {
         let demand = self.admit(frames)?;
         let appended = self.append_and_sync(frames, demand);
-        self.shared.request_work(has_drop(frames));
+        self.shared.request_work(frames);
         appended
     }
 
@@ -301,7 +317,7 @@ impl Engine {
             let ends = writer.write(frames, demand, may_hold)?;
             self.apply(writer, frames, &ends, sorted)
         });
-        self.shared.request_work(has_drop(frames));
+        self.shared.request_work(frames);
         appended
     }
 
@@ -493,13 +509,15 @@ impl Engine {
         self.shared.undecided.read().clone()
     }
 
-    /// Takes the limits of memtables, leaves and columns from other options. The page caches keep
+    /// Takes the limits of memtables, caches and table files from other options. redb's caches keep
     /// their size.
     pub fn set_memory(&self, options: &EngineOptions) {
         self.shared.memtable_bytes_max.store(options.memtable_bytes_max, Ordering::Relaxed);
         self.shared.bases.leaves.set_limit(options.leaf_bytes());
+        self.shared.bases.pages.set_limit(options.page_bytes());
+        self.shared.bases.file_bytes.store(options.file_bytes, Ordering::Relaxed);
         self.shared.bases.columns.set_limit(options.column_cache_bytes);
-        self.shared.request_work(false);
+        self.shared.request_work(&[]);
     }
 
     /// What [`Self::set_decided_up_to`] said last.
@@ -513,7 +531,7 @@ impl Engine {
     }
 
     /// Flushes everything into the bases now, and returns the space of what was dropped. Blocks
-    /// until that is done; reads and writes go on.
+    /// until that is done; reads and writes go on. The merges that are then due follow later.
     pub fn checkpoint(&self) -> Result<(), StorageError> {
         let flushed = self.shared.run_checkpoint();
         let tidied = self.shared.tidy();
@@ -555,6 +573,7 @@ impl Engine {
         {
             tracing::error!("the checkpoint thread panicked");
         }
+        self.shared.merges.join();
     }
 
     /// Sizes and counts.
@@ -565,7 +584,8 @@ impl Engine {
         EngineStats {
             log_bytes: shared.files.bytes(),
             memtable_bytes: memtable_bytes as u64,
-            base_bytes: shared.base_bytes(),
+            base_bytes: shared.store_bytes() + shared.table_bytes(),
+            pending_merges: shared.merges.pending() as u64,
             column_bytes: shared.bases.columns.bytes() as u64,
             leaf_bytes: shared.bases.leaves.bytes() as u64,
             appends: shared.appends.load(Ordering::Relaxed),
@@ -575,7 +595,15 @@ impl Engine {
 }
 
 impl Shared {
-    fn base_bytes(&self) -> u64 {
+    /// The length of the table files that are not in a store.
+    fn table_bytes(&self) -> u64 {
+        self.shards
+            .iter()
+            .filter_map(|shard| Some(shard.layers.load().base.as_ref()?.table_bytes))
+            .sum()
+    }
+
+    fn store_bytes(&self) -> u64 {
         (0..self.shards.len())
             .filter_map(|number| u32::try_from(number).ok())
             .map(|number| self.bases.path(ShardId(number)))
@@ -587,10 +615,6 @@ impl Shared {
 /// Whether frames have only writes of open transactions, which nobody needs before their end.
 fn are_intents(frames: &[Frame]) -> bool {
     frames.iter().flatten().all(|(_, record)| matches!(record, Record::Provisional { .. }))
-}
-
-fn has_drop(frames: &[Frame]) -> bool {
-    frames.iter().flatten().any(|(_, record)| matches!(record, Record::DropRange { .. }))
 }
 
 impl Drop for Engine {

@@ -64,6 +64,9 @@ pub enum StorageError {
     /// Memory for new rows is full because checkpoints fail; `sqlstate` is that of the cause.
     #[error("no room for new rows: the last checkpoint failed: {cause}")]
     CheckpointFailing { cause: String, sqlstate: SqlState },
+    /// The commit of some merges has failed; `sqlstate` is that of the cause.
+    #[error("could not commit a merge: {cause}")]
+    Merge { cause: String, sqlstate: SqlState },
     /// The engine was shut down.
     #[error("the storage engine is shut down")]
     ShutDown,
@@ -92,6 +95,14 @@ impl StorageError {
         move |source| match source.kind() {
             io::ErrorKind::NotFound => Self::Missing { path: path.to_path_buf() },
             _ => Self::io(action, path)(source),
+        }
+    }
+
+    /// As [`Self::io`], for a read of bytes that the file must have.
+    pub(crate) fn unread(path: &Path, offset: u64) -> impl FnOnce(io::Error) -> Self {
+        move |source| match source.kind() {
+            io::ErrorKind::UnexpectedEof => Self::corrupt(path, offset, "the file is too short"),
+            _ => Self::io("read", path)(source),
         }
     }
 
@@ -158,7 +169,7 @@ impl SqlError for StorageError {
             Self::NoRoom { .. } => SqlState::DISK_FULL,
             Self::InDoubt { .. } => SqlState::STATEMENT_COMPLETION_UNKNOWN,
             Self::Poisoned { .. } => SqlState::IO_ERROR,
-            Self::CheckpointFailing { sqlstate, .. } => *sqlstate,
+            Self::CheckpointFailing { sqlstate, .. } | Self::Merge { sqlstate, .. } => *sqlstate,
             Self::InUse { .. } => SqlState::OBJECT_IN_USE,
             Self::NotOurs { .. } | Self::Format { .. } | Self::TooFewShards { .. } => {
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE

@@ -1,12 +1,13 @@
-//! One group's disk: the log, the MVCC memtables, the redb base, checkpoints and recovery.
+//! One group's disk: the log, the MVCC memtables, the bases, checkpoints, merges and recovery.
 //!
 //! # The idea
 //!
 //! The log is the truth. A group's state changes only by [`Engine::append`]: frames go to the log,
 //! one `fdatasync` makes all of them durable, and then they are applied, in order, to their shards'
-//! memtables. A frame is atomic, even if it has records of several shards. A checkpoint flushes a
-//! frozen memtable into the shard's redb file in large sorted transactions, with the applied log
-//! position in the same transaction, and then old segments go. A read merges memtables over base.
+//! memtables. A frame is atomic, even if it has records of several shards. A checkpoint writes a
+//! frozen memtable as [table files](table_files), adds those to the shard's base together with the
+//! applied log position, and then old segments go. Merges keep the number of files that a read
+//! needs small. A read merges memtables over base.
 //!
 //! The engine of a replica is written by [`Engine::append_committed`] alone. All replicas of a
 //! group append the same frames, so a log position means the same in each of them.
@@ -41,19 +42,19 @@
 //!
 //! Every byte that is read from a file has passed a checksum, and the files vouch for each other's
 //! identity and age (see `directory`). A full disk refuses new rows and nothing else, and the
-//! engine resumes by itself (see `space` and `engine::compaction`).
+//! engine resumes by itself (see `space` and `engine::reclaim`).
 //!
 //! # Map
 //!
 //! | modules | contents |
 //! | --- | --- |
-//! | [`engine`] | the entry point: appends, recovery, checkpoints, compaction |
+//! | [`engine`] | the entry point: appends, recovery, checkpoints, merges |
 //! | [`view`] | reads and scans at a snapshot |
 //! | `dead_ranges` | runs of deleted rows that scans remember and skip |
 //! | [`record`], `codec`, `log` | log records, their encoding, and the segment files |
 //! | `memtable`, `tree`, `transactions`, `version` | versions and transaction states in memory; the format of a version |
-//! | `base`, `flush` | the redb files and their resident leaves; the flush of a memtable into them |
-//! | [`columns`], `column_cache` | rows as Arrow columns, and the bounded cache of them; only rows are stored on disk |
+//! | `base`, `flush`, `shapes` | table files, their manifest in redb and their resident leaves; the flush of a memtable; what files know of a relation |
+//! | [`columns`], `column_cache` | rows as Arrow columns, and the bounded cache of them |
 //! | `directory`, `checkpoint_file`, `sync_marker` | the directory's identity and the files `FORMAT`, `CHECKPOINT` and `SYNCED` |
 //! | `snapshot` | a consistent copy of a running engine as a stream of chunks, and a new directory from one |
 //! | `check`, `migration` | offline verification; upgrade from an older format |
@@ -81,6 +82,7 @@ mod flush;
 mod log;
 mod memtable;
 mod migration;
+mod shapes;
 mod snapshot;
 mod space;
 mod sync_marker;
@@ -88,7 +90,7 @@ mod transactions;
 mod tree;
 mod version;
 
-pub use check::check;
+pub use check::{check, check_conversion};
 pub use codec::{body_bound, decode_body, encode_body};
 pub use columns::{RowColumn, RowColumns, RowLayout};
 pub use engine::{
@@ -97,7 +99,8 @@ pub use engine::{
 pub use error::StorageError;
 pub use record::{Change, Frame, Record, TransactionState};
 pub use snapshot::{Export, Import};
+pub use table_files::{KeyPart, KeyParts, Shape, Width};
 pub use transactions::UndecidedPrepares;
 pub use view::{
-    ColumnVisitor, Gap, History, Piece, Progress, ReadOutcome, ScanEnd, ScanRange, View, Visitor,
+    ColumnVisitor, History, Piece, Progress, ReadOutcome, ScanEnd, ScanRange, View, Visitor,
 };

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering as Atomic};
 use bytes::Bytes;
 use common::ids::{IdMap, RelationId, Timestamp, TransactionId};
 use parking_lot::{Mutex, RwLock};
+use table_files::KeySpan;
 
 pub(crate) use self::sorted_frame::SortedFrame;
 use crate::dead_ranges::DeadRanges;
@@ -37,6 +38,10 @@ pub(crate) struct Dropped {
 impl Dropped {
     pub(crate) fn is_empty(&self) -> bool {
         self.hi.as_ref().is_some_and(|hi| *hi <= self.lo)
+    }
+
+    pub(crate) fn keys(&self) -> KeySpan<'_> {
+        KeySpan { lo: &self.lo, hi: self.hi.as_deref() }
     }
 
     pub(crate) fn covers(&self, key: &[u8]) -> bool {
@@ -77,7 +82,25 @@ pub(crate) struct Memtable {
 /// All leaves of a memtable at one moment, in order.
 pub(crate) struct Contents(Vec<(RelationId, Arc<Leaf>)>);
 
+/// The part of [`Contents`] that is of one relation.
+#[derive(Clone, Copy)]
+pub(crate) struct RelationContents<'a>(&'a [(RelationId, Arc<Leaf>)]);
+
+impl<'a> RelationContents<'a> {
+    pub(crate) fn relation(self) -> RelationId {
+        self.0[0].0
+    }
+
+    pub(crate) fn versions(self) -> impl Iterator<Item = Version<'a>> {
+        self.0.iter().flat_map(|(_, leaf)| leaf.versions.iter())
+    }
+}
+
 impl Contents {
+    pub(crate) fn relations(&self) -> impl Iterator<Item = RelationContents<'_>> {
+        self.0.chunk_by(|one, other| one.0 == other.0).map(RelationContents)
+    }
+
     pub(crate) fn versions(&self) -> impl Iterator<Item = (RelationId, Version<'_>)> {
         self.0
             .iter()

@@ -4,7 +4,7 @@
 //!    stays as it is.
 //! 2. `FORMAT` becomes "format 2, incomplete", with a new identity. From here on a release that
 //!    reads format 1 refuses the directory.
-//! 3. Each base of format 1 is copied to a file with checksums, which replaces it.
+//! 3. Each base of format 1 is converted to one with checksums, which replaces it.
 //! 4. `SYNCED` is written, then `CHECKPOINT`.
 //! 5. `FORMAT` becomes "format 2, ready".
 //!
@@ -13,7 +13,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use common::ids::LogPosition;
 
@@ -83,16 +82,14 @@ fn convert(
     identity: Identity,
     mut state: CheckpointState,
 ) -> Result<(), StorageError> {
-    let bases = BaseFiles::offline(Arc::clone(disk), directory, identity.id);
+    let bases = Arc::new(BaseFiles::offline(Arc::clone(disk), directory, identity.id));
     bases.remove_leftovers()?;
     for shard in bases.list()? {
-        let base = if bases.is_format_1(shard)? {
-            let old = bases.inspect(shard, None)?;
-            bases.write(shard, None, |new| new.copy_from(&old, &[], &AtomicBool::new(false)))?
-        } else {
-            bases.open(shard, 0)?
+        let sequence = match bases.is_format_1(shard)? {
+            true => bases.convert(&bases.inspect(shard, None)?)?.tables.store.sequence()?,
+            false => bases.open(shard, 0)?.sequence()?,
         };
-        state.bases.insert(shard, base.sequence()?);
+        state.bases.insert(shard, sequence);
     }
     bases.sync()?;
     let log_directory = directory.join(directory::LOG);

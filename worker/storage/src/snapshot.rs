@@ -5,6 +5,9 @@
 //! included, the transaction table, and the part of the log that is held for index feeds. The new
 //! directory has an identity of its own, and its log goes on at the same position.
 //!
+//! The versions travel as table files once the engine has a [shape](crate::Record::shape), and
+//! otherwise one by one, which is all that version 0.1.0 reads and writes.
+//!
 //! | bytes of a chunk | what |
 //! |---|---|
 //! | 1 | its [`Kind`] |
@@ -36,11 +39,16 @@ enum Kind {
     /// base.
     State,
     Metadata,
+    /// A version's position and content, as in [`crate::version`].
     Versions,
-    /// A stale key, and nothing.
+    /// For version 0.1.0: a key that may have versions to remove, after its newest timestamp and
+    /// its relation; and nothing.
     Stale,
-    /// No pairs.
+    /// No pairs. It comes last.
     End,
+    /// For each file of a relation: its id (16 bytes, big-endian) with each piece of its contents,
+    /// and with nothing at its end. Then the relation (4 bytes, big-endian), and its runs.
+    Files,
 }
 
 /// A chunk that is being written.
@@ -96,6 +104,7 @@ fn decode(chunk: &Bytes, crc: &mut u32) -> Option<(Kind, ShardId, Pairs)> {
         Kind::Versions,
         Kind::Stale,
         Kind::End,
+        Kind::Files,
     ];
     let kind = kinds.into_iter().find(|kind| *kind as u8 == number)?;
     let (shard, mut pairs) = (ShardId(reader.u32()?), Vec::new());

@@ -9,8 +9,9 @@
 //!
 //! ROLLBACK TO removes nothing: it notes from when to when the transaction's versions are void
 //! ([`Undone`]). A version's key has the timestamp of its writing, so that says it all, however
-//! many versions there are; the flush drops them in time.
+//! many versions there are; flushes and merges drop them in time.
 
+use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use common::ids::IdMap;
 use common::ids::{GroupId, LogPosition, Timestamp, TransactionId};
 use common::simulation;
 use parking_lot::RwLock;
+use table_files::Fate;
 
 use crate::record::{Record, TransactionState};
 
@@ -216,6 +218,30 @@ impl TransactionTable {
             State::Committed { at, .. } => Outcome::Committed(*at),
         };
         (outcome, entry.undone.clone())
+    }
+
+    /// What has become of an intent, by what the log up to `position` says. The last transaction
+    /// is remembered, since neighbours are often of the same one.
+    pub(crate) fn fates(&self, position: LogPosition) -> impl Fn(TransactionId, Timestamp) -> Fate {
+        let last = RefCell::new(None::<(TransactionId, Option<Entry>)>);
+        move |id, written| {
+            let last = &mut *last.borrow_mut();
+            last.take_if(|(known, _)| *known != id);
+            let Some(entry) = &last.get_or_insert_with(|| (id, self.entry(id))).1 else {
+                return Fate::Undecided;
+            };
+            if entry.undone.span_of(written).is_some_and(|span| span.noted <= position) {
+                return Fate::Aborted;
+            }
+            match entry.state {
+                State::Aborted { decided } if decided <= position => Fate::Aborted,
+                State::Committed { at, decided, .. } if decided <= position => Fate::Committed(at),
+                State::Open
+                | State::Prepared { .. }
+                | State::Committed { .. }
+                | State::Aborted { .. } => Fate::Undecided,
+            }
+        }
     }
 
     pub(crate) fn entry(&self, id: TransactionId) -> Option<Entry> {

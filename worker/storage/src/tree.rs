@@ -52,6 +52,13 @@ impl Leaf {
         self.hi.as_ref().is_none_or(|hi| position < hi.position())
     }
 
+    /// Whether it has all versions of each of its keys.
+    pub(crate) fn has_whole_keys(&self) -> bool {
+        std::iter::once(&self.lo)
+            .chain(&self.hi)
+            .all(|fence| fence.position() == Position::of(&fence.key))
+    }
+
     /// How many of its versions come before the place that is sought; `None` if that is not here.
     #[inline]
     pub(crate) fn rank(&self, seek: Seek<'_>) -> Option<usize> {

@@ -1,4 +1,5 @@
-//! Versions of rows: their order, and how the base stores them.
+//! Versions of rows: their order, and their encoding in leaves, snapshots of rows and earlier
+//! bases.
 //!
 //! # The order
 //!
@@ -6,11 +7,10 @@
 //! prefixes of each other, so a key with its timestamp after it must not be compared as one byte
 //! string: the timestamp of the short key would be compared with the rest of the long one. Escaping
 //! would make that safe, but it costs a pass over each key at each read and one more byte for each
-//! zero (integer keys are mostly zeros). Both ordered structures take a comparison of our own, so
-//! none is needed: a tree in memory compares the fields, and the base's key type [`VersionKey`]
-//! compares everything before the last 8 bytes first and the last 8 bytes (the complement of the
-//! timestamp, big-endian) then. Keys are stored raw on disk and in memory, and a scan lends them to
-//! its visitor without decoding.
+//! zero (integer keys are mostly zeros). So a tree in memory compares the fields, and
+//! [`VersionKey`] compares everything before the last 8 bytes first and the last 8 bytes (the
+//! complement of the timestamp, big-endian) then. A scan lends keys to its visitor without
+//! decoding.
 
 use std::cmp::Ordering;
 
@@ -18,15 +18,15 @@ use common::ids::{RelationId, Timestamp, TransactionId};
 use redb::{Key, TypeName, Value};
 use smallvec::SmallVec;
 
-/// Bytes of the relation in front of a base key.
-pub(crate) const RELATION: usize = 4;
-/// Bytes of the timestamp at the end of a base key.
+/// Bytes of the relation in front of a [`VersionKey`].
+const RELATION: usize = 4;
+/// Bytes of the timestamp at its end.
 const SUFFIX: usize = 8;
 
-/// An encoded base key; short ones need no allocation.
+/// A key; short ones need no allocation.
 pub(crate) type KeyBuffer = SmallVec<[u8; 96]>;
 
-/// A base key: relation (big-endian), key, complement of the timestamp (big-endian).
+/// A version's position: relation (big-endian), key, complement of the timestamp (big-endian).
 #[derive(Debug)]
 pub(crate) struct VersionKey;
 
@@ -40,25 +40,15 @@ impl VersionKey {
         out
     }
 
-    /// The key without relation and timestamp. Every key in the base has both.
-    pub(crate) fn key(encoded: &[u8]) -> &[u8] {
-        &encoded[RELATION..encoded.len() - SUFFIX]
-    }
-
-    /// Relation and key: what orders first.
-    pub(crate) fn without_timestamp(encoded: &[u8]) -> &[u8] {
-        split(encoded).0
-    }
-
-    /// The relation.
-    pub(crate) fn relation(encoded: &[u8]) -> RelationId {
-        RelationId(u32::from_be_bytes([encoded[0], encoded[1], encoded[2], encoded[3]]))
-    }
-
-    /// The timestamp.
-    pub(crate) fn timestamp(encoded: &[u8]) -> Timestamp {
-        let (_, suffix) = split(encoded);
-        Timestamp(!suffix)
+    /// Reads what [`Self::encode`] wrote.
+    pub(crate) fn decode(encoded: &[u8]) -> Option<(RelationId, &[u8], Timestamp)> {
+        let (relation, rest) = encoded.split_first_chunk::<RELATION>()?;
+        let (key, suffix) = rest.split_last_chunk::<SUFFIX>()?;
+        Some((
+            RelationId(u32::from_be_bytes(*relation)),
+            key,
+            Timestamp(!u64::from_be_bytes(*suffix)),
+        ))
     }
 }
 
@@ -239,11 +229,8 @@ mod tests {
     #[test]
     fn parts_of_a_key() {
         let encoded = VersionKey::encode(RelationId(7), b"abc", Timestamp(9));
-        assert_eq!(
-            (VersionKey::relation(&encoded), VersionKey::key(&encoded)),
-            (RelationId(7), &b"abc"[..])
-        );
-        assert_eq!(VersionKey::timestamp(&encoded), Timestamp(9));
+        assert_eq!(VersionKey::decode(&encoded), Some((RelationId(7), &b"abc"[..], Timestamp(9))));
+        assert_eq!(VersionKey::decode(&encoded[..11]), None);
     }
 
     #[test]

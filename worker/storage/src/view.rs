@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{OwnWrites, RelationId, Timestamp, TransactionId};
+use table_files::KeySpan;
 
-use crate::base::{BaseView, guarded};
+use crate::base::BaseView;
 use crate::columns::RowLayout;
 use crate::error::StorageError;
 use crate::memtable::Memtable;
@@ -18,6 +19,7 @@ use crate::tree::{Leaf, Position, Seek};
 use crate::version::compare_keys;
 
 mod changes;
+mod column_block;
 mod columns;
 mod get;
 mod merge;
@@ -29,7 +31,6 @@ mod tests;
 mod versions;
 
 pub use columns::{ColumnVisitor, Piece, Progress};
-pub use get::Gap;
 pub use versions::History;
 
 /// What a point get finds.
@@ -58,6 +59,10 @@ pub struct ScanRange<'a> {
 impl<'a> ScanRange<'a> {
     fn is_empty(&self) -> bool {
         self.hi.is_some_and(|hi| hi <= self.lo)
+    }
+
+    fn keys(&self) -> KeySpan<'a> {
+        KeySpan { lo: self.lo, hi: self.hi }
     }
 
     #[inline]
@@ -203,7 +208,7 @@ impl View {
         at: Timestamp,
         own: Option<OwnWrites>,
     ) -> Result<ReadOutcome, StorageError> {
-        get::get(&self.layers, relation, key, &mut Reader::new(&self.transactions, at, own), None)
+        get::get(&self.layers, relation, key, &mut Reader::new(&self.transactions, at, own))
     }
 
     /// When an undecided transaction last wrote or deleted a key, unless that was undone.
@@ -215,24 +220,7 @@ impl View {
     ) -> Result<Option<Timestamp>, StorageError> {
         let own = Some(OwnWrites::all(transaction));
         let mut reader = Reader::new(&self.transactions, Timestamp::MIN, own);
-        Ok(get::find(&self.layers, relation, key, &mut reader, None)?.map(|found| found.written))
-    }
-
-    /// As [`Self::get`], for one of many keys; `gap` is handed from call to call.
-    pub fn get_in_order(
-        &self,
-        relation: RelationId,
-        key: &[u8],
-        (at, own): (Timestamp, Option<OwnWrites>),
-        gap: &mut Gap,
-    ) -> Result<ReadOutcome, StorageError> {
-        get::get(
-            &self.layers,
-            relation,
-            key,
-            &mut Reader::new(&self.transactions, at, own),
-            Some(gap),
-        )
+        Ok(get::find(&self.layers, relation, key, &mut reader)?.map(|found| found.written))
     }
 
     /// Calls `visit` with key, version and value of each row of the range that is visible as for
@@ -268,7 +256,7 @@ impl View {
             layout,
             progress,
         };
-        guarded(|| scan.run(range.lo, visit))
+        scan.run(range.lo, visit)
     }
 }
 
@@ -281,14 +269,13 @@ impl View {
         since: Timestamp,
         own: TransactionId,
     ) -> Result<bool, StorageError> {
-        guarded(|| changes::has_changed(&self.layers, &self.transactions, range, since, own))
+        changes::has_changed(&self.layers, &self.transactions, range, since, own)
     }
 
-    /// Whether anything of a relation may be stored, visible or not: deleted rows count, and so
-    /// does a page that cannot be read.
+    /// Whether anything of a relation may be stored, visible or not: deleted rows count.
     pub fn may_have_versions(&self, relation: RelationId) -> bool {
         let all = ScanRange { relation, lo: &[], hi: None, reverse: false };
-        let in_base = |base: &BaseView| !matches!(base.bytes_in(relation, &[], None, 1), Ok(0));
+        let in_base = |base: &BaseView| base.runs(relation).is_some();
         let layers = &*self.layers;
         !merge::Merge::of_memory(layers, all).is_ok_and(|merge| merge.is_empty())
             || layers.base.as_deref().is_some_and(in_base)

@@ -60,6 +60,10 @@ impl PageCache {
         Arc::new(Self { pages, files: AtomicU64::new(0) })
     }
 
+    pub fn set_limit(&self, bytes_max: usize) {
+        self.pages.set_capacity(bytes_max as u64);
+    }
+
     /// The memory that its pages take.
     pub fn bytes(&self) -> u64 {
         self.pages.weight()

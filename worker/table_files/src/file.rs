@@ -12,8 +12,10 @@
 //! | summary | one: the [`FileSummary`] |
 //!
 //! The [footer](page::Footer) says where each section ends. Opening reads only the footer and the
-//! summary. A read by key takes the root, a filter, an index page and a block, all through the
-//! cache. A scan reads a group at a time, and leaves no blocks in the cache.
+//! summary, or nothing if its owner has kept those.
+//!
+//! A read by key takes the root, a filter, an index page and a block, all through the cache. Scans
+//! of columns and merges leave no blocks in the cache.
 //!
 //! A file names no directory, shard or relation, so it can be shipped and shared as it is.
 
@@ -21,10 +23,12 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 
 use crate::cache::PageCache;
+use crate::codec::Input;
 use crate::error::{FileError, Result};
 use crate::file_id::FileId;
 use crate::version::start_of;
@@ -40,11 +44,12 @@ mod writer;
 
 pub use blocks::Access;
 pub(crate) use cursor::FileCursor;
+pub use cursor::Projection;
 use index::{IndexPage, Root};
 use page::{Footer, Section};
 pub use scan::{ColumnBounds, ColumnScan};
 pub use summary::FileSummary;
-pub use writer::{FileOptions, FileWriter, FilteredPrefix};
+pub use writer::{FileOptions, FileWriter};
 
 /// Where the bytes of a file are.
 pub trait Source: Send + Sync + Debug {
@@ -69,6 +74,8 @@ pub struct File {
     cache: Arc<PageCache>,
     /// Its number in the cache.
     number: u64,
+    /// Whether a merge has failed to read it. Later ones leave its run and the older ones alone.
+    pub(crate) is_damaged: AtomicBool,
 }
 
 impl File {
@@ -89,6 +96,32 @@ impl File {
             summary: FileSummary::parse(&page)?,
             cache: Arc::clone(cache),
             number: cache.next_file(),
+            is_damaged: AtomicBool::new(false),
+        }))
+    }
+
+    /// What [`Self::described`] needs in place of the footer and the summary.
+    pub fn description(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.footer.describe(&mut out);
+        [out, self.summary.encode()].concat()
+    }
+
+    /// Opens a file without reading it.
+    pub fn described(
+        id: FileId,
+        description: &Bytes,
+        source: impl Source + 'static,
+        cache: &Arc<PageCache>,
+    ) -> Result<Arc<Self>> {
+        let mut input = Input::new(description);
+        Ok(Arc::new(Self {
+            source: Box::new(source),
+            footer: Footer::described(id, &mut input)?,
+            summary: FileSummary::parse(&description.slice_ref(input.rest()))?,
+            cache: Arc::clone(cache),
+            number: cache.next_file(),
+            is_damaged: AtomicBool::new(false),
         }))
     }
 
@@ -105,18 +138,33 @@ impl File {
         &self.summary
     }
 
+    /// Some of its bytes as they are stored, unchecked.
+    pub fn stored(&self, range: Range<u64>) -> Result<Bytes> {
+        Ok(self.source.read(range)?)
+    }
+
     /// Reads every page from the source, whatever the cache has, and checks its checksum.
     pub fn verify(&self) -> Result<()> {
+        self.verify_from(0, &mut { u64::MAX }).map(drop)
+    }
+
+    /// As [`Self::verify`], from a group of blocks on and until `budget` bytes are read. It returns
+    /// the group with which to go on, if there is one.
+    pub fn verify_from(&self, first: usize, budget: &mut u64) -> Result<Option<usize>> {
         let start = self.bytes() - Footer::BYTES;
         Footer::parse(self.id(), start, &self.source.read(start..self.bytes())?)?;
         self.page(Section::Summary, self.footer.whole(Section::Summary))?;
         let root = Root::parse(&self.page(Section::Root, self.footer.whole(Section::Root))?)?;
-        for group in 0..root.groups.count {
+        for group in first..root.groups.count {
+            if *budget == 0 {
+                return Ok(Some(group));
+            }
             self.page(Section::Filter, root.groups.page(Section::Filter, group))?;
             let page = self.page(Section::Index, root.groups.page(Section::Index, group))?;
             let index = IndexPage::parse(&page)?;
             for section in [Section::Narrow, Section::Wide] {
                 let pages = self.pages(section, index.all_pages(section))?;
+                *budget = budget.saturating_sub(pages.bytes.len() as u64);
                 for page in (0..index.count).map(|block| index.page(section, block)) {
                     if !page.is_empty() {
                         pages.unseal(&self.footer, page)?;
@@ -124,30 +172,30 @@ impl File {
                 }
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// False if no version has this key.
     pub(crate) fn may_have_key(&self, key: &[u8]) -> Result<bool> {
         let root = self.root()?;
-        Ok(root.filters_prefixes || self.passes_filter(&root, key)?)
+        root.key.prefixes(key).last().map_or(Ok(true), |it| self.passes_filter(&root, key, it))
     }
 
-    /// False if [`FileOptions::filtered_prefix`] has given this prefix for no key.
-    pub(crate) fn may_have_prefix(&self, prefix: &[u8]) -> Result<bool> {
+    /// False if no version has a key in `lo..hi`.
+    pub(crate) fn may_have_keys(&self, lo: &[u8], hi: &[u8]) -> Result<bool> {
         let root = self.root()?;
-        Ok(!root.filters_prefixes || self.passes_filter(&root, prefix)?)
+        root.key.shared(lo, hi).map_or(Ok(true), |it| self.passes_filter(&root, lo, it))
     }
 
-    /// Only the group in which such keys would begin is asked.
-    fn passes_filter(&self, root: &Root, key: &[u8]) -> Result<bool> {
+    /// Whether the first version from a key on may begin with `prefix`.
+    fn passes_filter(&self, root: &Root, key: &[u8], prefix: &[u8]) -> Result<bool> {
         let group = root.groups.last.rank(start_of(key), &mut Vec::new());
         if group == root.groups.count {
             return Ok(false);
         }
         let filter =
             self.cached_bytes(Section::Filter, root.groups.page(Section::Filter, group))?;
-        Ok(filter::may_have(&filter, key))
+        Ok(filter::may_have(&filter, prefix))
     }
 
     fn root(&self) -> Result<Arc<Root>> {

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 /// A random number that no other file has. Every checksum depends on it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FileId(pub u128);
 
 impl Display for FileId {

@@ -7,8 +7,8 @@ use common::ids::{Timestamp, TransactionId};
 
 use crate::error::Result;
 use crate::{
-    Access, Fate, File, FileId, FileOptions, FileWriter, KeySpan, MergePolicy, PageCache,
-    Retention, Runs, Stamp, Version, Width,
+    Access, Chores, Fate, File, FileId, FileOptions, FileWriter, KeyPart, KeyParts, KeySpan,
+    MergePolicy, PageCache, Retention, Runs, Shape, Stamp, Version, Width,
 };
 
 const ID: FileId = FileId(7);
@@ -30,6 +30,23 @@ pub fn values(bytes: &[u8]) {
     for value in values {
         assert!(cursor.step().is_ok_and(|has_version| has_version));
         assert_eq!(cursor.version().ok().and_then(|version| version.value), Some(value));
+    }
+}
+
+/// Reads the bytes as a shape, as the description of a file, and as runs of one file.
+pub fn manifest(bytes: &[u8]) {
+    let bytes = Bytes::copy_from_slice(bytes);
+    if let Ok(shape) = Shape::parse(&bytes) {
+        assert_eq!(Shape::parse(&shape.encode().into()).ok(), Some(shape));
+    }
+    if let Ok(file) = File::described(ID, &bytes, Bytes::new(), &PageCache::new(0)) {
+        assert!(file.verify().is_err());
+    }
+    let mut writer = writer();
+    writer.push(&Version { key: b"key", stamp: Stamp::default(), value: None });
+    let file = open(writer).expect("the file is intact");
+    if let Ok(runs) = Runs::parse(&bytes, |_| file.clone()) {
+        drop(runs.find(b"key", Timestamp::MAX, |_| true, |_| ()));
     }
 }
 
@@ -63,7 +80,8 @@ pub fn pages(bytes: &[u8]) {
 }
 
 fn writer() -> FileWriter {
-    let table = FileOptions::of_table(WIDTHS.to_vec());
+    let key = KeyParts { skipped: 1, parts: vec![KeyPart::Fixed(2), KeyPart::Rest] };
+    let table = FileOptions::new(Shape { widths: WIDTHS.to_vec(), key, is_index: false }, 1 << 20);
     FileWriter::new(ID, &FileOptions { block_bytes: 2 << 10, group_bytes: 3 << 10, ..table })
 }
 
@@ -74,7 +92,10 @@ fn open(writer: FileWriter) -> Result<Option<Arc<File>>> {
 
 fn clean(runs: &Runs) -> Result<()> {
     let retention = Retention { oldest: Timestamp(900), fate: &|_, at| Fate::Committed(at) };
-    let Some(merge) = runs.next_cleanup(&MergePolicy::default(), retention) else { return Ok(()) };
+    let chores = Chores { intents: true, columns: true };
+    let Some(merge) = runs.next_cleanup(&MergePolicy::default(), retention, chores) else {
+        return Ok(());
+    };
     let mut rewrite = merge.rewrite();
     let mut files = Vec::new();
     while let mut writer = writer()

@@ -1,8 +1,5 @@
 //! Immutable, sorted and compressed files of row versions, and the runs that they form.
 //!
-//! The server does not store tables in these files yet, so their format is not one that a release
-//! has promised to read.
-//!
 //! # The idea
 //!
 //! A flush writes a relation's new versions in their order and reads nothing, so scattered keys
@@ -21,7 +18,7 @@
 //! | modules | contents |
 //! | --- | --- |
 //! | `chunk`, `codec` | the encodings of one column in one block; integers of variable length |
-//! | `rows`, `block` | a row as cells and back; a block of versions |
+//! | `shape`, `rows`, `block` | a relation's columns and the parts of its keys; a row as cells and back; a block of versions |
 //! | `file` | the layout of a file, its writer, its index and filter, cursors and column scans |
 //! | `cache` | the pages that all files keep in memory under one budget |
 //! | `runs` | slices and runs, reads across them, the choice of merges, and what a merge keeps |
@@ -37,18 +34,21 @@ mod file_id;
 pub mod fuzzing;
 mod rows;
 mod runs;
+mod shape;
 mod version;
 
 pub use cache::PageCache;
 pub use chunk::Column;
 pub use error::FileError;
 pub use file::{
-    Access, ColumnBounds, ColumnScan, File, FileOptions, FileSummary, FileWriter, FilteredPrefix,
+    Access, ColumnBounds, ColumnScan, File, FileOptions, FileSummary, FileWriter, Projection,
     Source,
 };
 pub use file_id::FileId;
 pub use rows::Width;
 pub use runs::{
-    Fate, KeySpan, Merge, MergePolicy, Retention, Rewrite, Runs, RunsCursor, Slice, VersionFilter,
+    Chores, Fate, KeySpan, Merge, MergePolicy, Retention, Rewrite, Runs, RunsCursor, Slice,
+    VersionFilter,
 };
+pub use shape::{KeyPart, KeyParts, Shape};
 pub use version::{Stamp, Version};

@@ -22,13 +22,14 @@ use crate::version::{Stamp, Version};
 
 mod cursor;
 mod filter;
+mod manifest;
 mod merge;
 mod policy;
 
 pub use cursor::RunsCursor;
 pub use filter::{Fate, Retention, VersionFilter};
 pub use merge::{Merge, Rewrite};
-pub use policy::MergePolicy;
+pub use policy::{Chores, MergePolicy};
 
 /// The keys from `lo` on and before `hi`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,12 +62,17 @@ impl Slice {
         KeySpan { lo: &self.lo, hi: Some(&self.hi) }
     }
 
+    /// False if its file's filter shows that it has none of these keys.
+    fn may_have(&self, keys: KeySpan<'_>) -> Result<bool> {
+        keys.hi.map_or(Ok(true), |hi| self.file.may_have_keys(keys.lo, hi))
+    }
+
     fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.file, &other.file) && self.span() == other.span()
     }
 
     /// Whether its file has keys outside of it.
-    fn is_narrowed(&self) -> bool {
+    pub fn is_narrowed(&self) -> bool {
         let summary = self.file.summary();
         *summary.first_key < *self.lo || *self.hi <= *summary.last_key
     }
@@ -109,6 +115,11 @@ pub struct Runs {
 }
 
 impl Runs {
+    /// One level of these files, whose keys must ascend from each to the next.
+    pub fn of_level(files: Vec<Arc<File>>) -> Self {
+        Self { fresh: 0, ..Self::default().with_flush(files) }
+    }
+
     /// With a fresh run of these files, whose keys must ascend from each to the next.
     pub fn with_flush(&self, files: Vec<Arc<File>>) -> Self {
         let run: Run = files.into_iter().map(Slice::whole).collect();
@@ -137,8 +148,38 @@ impl Runs {
         self.runs.iter().map(|run| &**run).filter(|run| !run.is_empty())
     }
 
+    /// How many of the runs no merge has taken yet.
+    pub fn fresh(&self) -> usize {
+        self.fresh
+    }
+
+    /// The slices that overlap some keys. Two of them may be of one file.
+    pub fn slices<'a>(&'a self, keys: KeySpan<'a>) -> impl Iterator<Item = &'a Slice> {
+        self.runs.iter().flat_map(move |run| &run[overlapping(run, keys)])
+    }
+
+    /// Only the slices that overlap some keys and are wanted, for a reader.
+    pub fn only(&self, keys: KeySpan<'_>, mut is_wanted: impl FnMut(&Slice) -> bool) -> Self {
+        let wanted = |run: &Run| {
+            run[overlapping(run, keys)].iter().filter(|it| is_wanted(it)).cloned().collect()
+        };
+        Self { runs: self.runs.iter().map(wanted).collect(), ..*self }
+    }
+
+    /// False if bounds and filters show that no version has one of these keys.
+    pub fn may_have(&self, keys: KeySpan<'_>) -> Result<bool> {
+        any(self.slices(keys).map(|slice| slice.may_have(keys)))
+    }
+
+    /// As [`Self::may_have`] for one key.
+    pub fn may_have_key(&self, key: &[u8]) -> Result<bool> {
+        let slices = self.runs.iter().filter_map(|run| slice_with(run, key));
+        any(slices.map(|slice| slice.file.may_have_key(key)))
+    }
+
     /// Gives `take` the newest version of a key that was written at or below `from` and that
-    /// `counts`. No other row is put together. `counts` may be asked in any order.
+    /// `counts`. No other row is put together. `counts` may be asked in any order, and its last
+    /// yes is for that version.
     pub fn find<T>(
         &self,
         key: &[u8],
@@ -167,10 +208,18 @@ impl Runs {
                 }
             }
         }
-        found.map(|mut cursor| cursor.version().map(take)).transpose()
+        found.map(|mut cursor| cursor.version(None).map(take)).transpose()
     }
 }
 
+fn any(mut answers: impl Iterator<Item = Result<bool>>) -> Result<bool> {
+    answers.find(|answer| !matches!(answer, Ok(false))).unwrap_or(Ok(false))
+}
+
+fn is_disjoint(run: &[Slice]) -> bool {
+    run.windows(2).all(|pair| pair[0].hi <= pair[1].lo)
+}
+
 fn assert_disjoint(run: &[Slice]) {
-    assert!(run.windows(2).all(|pair| pair[0].hi <= pair[1].lo), "a run's slices are disjoint");
+    assert!(is_disjoint(run), "a run's slices are disjoint");
 }

@@ -1,16 +1,21 @@
 //! The directory of base files: opening, inspecting, creating and replacing them.
 
+use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use common::ids::ShardId;
 use redb::Builder;
+use table_files::{FileId, PageCache};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::header::{self, Owner};
 use super::pace::Pace;
-use super::page_file::{Backend, PAGE, PageFile};
+use super::page_file::{Backend, PageFile};
 use super::resident::Budget;
-use super::{Base, Instance};
+use super::store::Instance;
+use super::{BaseState, Loader, Manifest, Store, TableFiles};
 use crate::column_cache::ColumnCache;
 use crate::directory;
 use crate::disk::{Disk, DiskFile};
@@ -18,6 +23,10 @@ use crate::error::StorageError;
 
 /// The page cache of a file that is read once from end to end.
 const INSPECTION_CACHE_BYTES: usize = 1 << 20;
+/// The size at which table files end when no engine is open.
+const OFFLINE_FILE_BYTES: usize = 16 << 20;
+/// A table file takes at most this part of its file system, so that merges find room.
+const CAPACITY_PART: u64 = 128;
 
 /// Where an engine's bases are, and what they keep in memory.
 #[derive(Debug)]
@@ -26,14 +35,21 @@ pub(crate) struct BaseFiles {
     pub(crate) directory: PathBuf,
     /// The identity of the data directory.
     pub(crate) id: u64,
-    /// The page cache of each base.
-    pub(crate) page_bytes: usize,
+    /// redb's cache of each store.
+    pub(crate) store_cache_bytes: usize,
+    /// The pages of all table files.
+    pub(crate) pages: Arc<PageCache>,
     pub(crate) leaves: Arc<Budget>,
     pub(crate) pace: Arc<Pace>,
     /// The columns of all bases.
     pub(crate) columns: Arc<ColumnCache>,
     /// See [`crate::Engine::damage`].
     pub(crate) damage: Arc<OnceLock<String>>,
+    /// The size at which table files end, and its bound on this file system.
+    pub(crate) file_bytes: AtomicUsize,
+    pub(crate) file_bytes_max: usize,
+    /// A random number, and a count, of which the ids of table files are made.
+    pub(crate) file_ids: (u64, AtomicU64),
 }
 
 impl BaseFiles {
@@ -43,19 +59,66 @@ impl BaseFiles {
             data_directory.join(directory::BASE),
             ColumnCache::new(0, 0, &common::machine::spare_memory::SPARE),
         );
+        let capacity = disk.space(data_directory).map_or(u64::MAX, |space| space.capacity);
+        // A simulation must repeat itself, and must not repeat the name of a file that is there.
+        let seed = match common::simulation::is_active() {
+            true => xxh3_64(format!("{id}{:?}", Self::fingerprint(&*disk, &directory)).as_bytes()),
+            false => RandomState::new().hash_one(id),
+        };
         Self {
             disk,
             directory,
             id,
-            page_bytes: INSPECTION_CACHE_BYTES,
+            store_cache_bytes: INSPECTION_CACHE_BYTES,
+            pages: PageCache::new(INSPECTION_CACHE_BYTES),
             leaves: Budget::new(0),
             pace: Arc::default(),
             columns,
             damage: Arc::default(),
+            file_bytes: OFFLINE_FILE_BYTES.into(),
+            file_bytes_max: usize::try_from(capacity / CAPACITY_PART).unwrap_or(usize::MAX),
+            file_ids: (seed, AtomicU64::new(0)),
         }
     }
 
-    /// The file of a shard.
+    /// The name and a hash of each file in a small directory.
+    fn fingerprint(disk: &dyn Disk, directory: &Path) -> Vec<(Option<u64>, String)> {
+        let hash = |name: &str| disk.read(&directory.join(name)).ok().map(|bytes| xxh3_64(&bytes));
+        disk.list(directory).into_iter().flatten().map(|name| (hash(&name), name)).collect()
+    }
+
+    /// The size at which table files end.
+    pub(crate) fn file_bytes(&self) -> usize {
+        self.file_bytes.load(Ordering::Relaxed).min(self.file_bytes_max)
+    }
+
+    pub(super) fn next_file_id(&self) -> FileId {
+        let (seed, count) = &self.file_ids;
+        FileId(xxh3_128_with_seed(&count.fetch_add(1, Ordering::Relaxed).to_le_bytes(), *seed))
+    }
+
+    pub(crate) fn tables(self: &Arc<Self>, store: Store) -> TableFiles {
+        TableFiles { files: Arc::clone(self), store: Arc::new(store) }
+    }
+
+    pub(super) fn table_path(&self, shard: ShardId, id: FileId) -> PathBuf {
+        self.directory.join(format!("{shard}-{id}.table"))
+    }
+
+    /// The table files that are in the directory.
+    pub(crate) fn list_tables(&self) -> Result<Vec<(ShardId, FileId)>, StorageError> {
+        let parse = |name: &String| {
+            let (shard, id) = name.strip_suffix(".table")?.split_once('-')?;
+            Some((ShardId(shard.parse().ok()?), FileId(u128::from_str_radix(id, 16).ok()?)))
+        };
+        Ok(directory::list(&*self.disk, &self.directory)?.iter().filter_map(parse).collect())
+    }
+
+    pub(crate) fn discard_tables(&self, tables: impl Iterator<Item = (ShardId, FileId)>) {
+        tables.for_each(|(shard, id)| directory::discard(&*self.disk, &self.table_path(shard, id)));
+    }
+
+    /// The store of a shard.
     pub(crate) fn path(&self, shard: ShardId) -> Arc<Path> {
         self.directory.join(format!("{shard}.redb")).into()
     }
@@ -94,20 +157,26 @@ impl BaseFiles {
     }
 
     /// Opens the file of a shard, whose sequence number must be `sequence_min` at least.
-    pub(crate) fn open(&self, shard: ShardId, sequence_min: u64) -> Result<Base, StorageError> {
+    pub(crate) fn open(&self, shard: ShardId, sequence_min: u64) -> Result<Store, StorageError> {
         let file = self.page_file(self.file(shard)?, shard, sequence_min)?;
         // An earlier process may have left its last commit only in the system's cache.
         file.sync();
         let verify = file.may_have_lost_header();
-        Ok(Base::new(shard, self.instance(file, self.page_bytes, verify)?, self))
+        Ok(Store::new(shard, self.instance(file, self.store_cache_bytes, verify)?))
     }
 
-    /// Opens the file of a base again, as of its last durable commit. It needs no descriptor.
-    pub(crate) fn reopen(&self, base: &mut Base) -> Result<(), StorageError> {
-        let old = &base.instance.file;
+    /// Opens a store again if a write or a read of its writer has failed.
+    pub(crate) fn reopen_if_failed(&self, store: &Store) -> Result<(), StorageError> {
+        store.check().or_else(|_| self.reopen(store))
+    }
+
+    /// Opens a store again, as of its last durable commit. It needs no descriptor.
+    fn reopen(&self, store: &Store) -> Result<(), StorageError> {
+        let old = store.file();
         old.detach();
-        let file = self.page_file(Arc::clone(&old.file), base.shard, old.sequence())?;
-        base.supersede(self.instance(file, self.page_bytes, false)?);
+        let file = self.page_file(Arc::clone(&old.file), store.shard, old.sequence())?;
+        let instance = self.instance(file, self.store_cache_bytes, false)?;
+        *store.instance.write() = instance;
         Ok(())
     }
 
@@ -117,45 +186,50 @@ impl BaseFiles {
         &self,
         shard: ShardId,
         sequence_min: Option<u64>,
-    ) -> Result<Base, StorageError> {
+    ) -> Result<Store, StorageError> {
         let file = match sequence_min {
             Some(sequence_min) => self.page_file(self.file(shard)?, shard, sequence_min)?,
             None => PageFile::open_plain(self.file(shard)?, self.path(shard), self.owner(shard))?,
         };
         file.detach();
-        Ok(Base::new(shard, self.instance(file, INSPECTION_CACHE_BYTES, true)?, self))
+        Ok(Store::new(shard, self.instance(file, INSPECTION_CACHE_BYTES, true)?))
     }
 
-    /// Returns the disk space of the pages that the last commit does not use. The base was just
-    /// reopened, and has no reader of an older state.
-    pub(crate) fn punch_free_pages(&self, base: &Base) -> Result<(), StorageError> {
-        let file = self.page_file(Arc::clone(&base.instance.file.file), base.shard, 0)?.traced();
+    /// Returns the disk space of the pages that the last commit does not use.
+    pub(crate) fn punch_free_pages(&self, store: &Store) -> Result<(), StorageError> {
+        self.reopen(store)?;
+        store.check()?;
+        let file = self.page_file(Arc::clone(&store.file().file), store.shard, 0)?.traced();
         file.check_holes()?;
         file.detach();
         self.instance(file, INSPECTION_CACHE_BYTES, true)?.file.punch_unvisited()
     }
 
-    /// Writes a new file for a shard, under another name until `fill` has committed. It takes the
-    /// place of `old`, and continues its sequence numbers. The name is durable after
-    /// [`Self::sync`].
-    pub(crate) fn write(
-        &self,
+    /// Writes a new store for a shard, under another name until `fill` has committed. Its sequence
+    /// numbers follow `sequence`. The name is durable after [`Self::sync`].
+    pub(crate) fn write<T>(
+        self: &Arc<Self>,
         shard: ShardId,
-        old: Option<&Base>,
-        fill: impl FnOnce(&Base) -> Result<(), StorageError>,
-    ) -> Result<Base, StorageError> {
+        sequence: u64,
+        fill: impl FnOnce(TableFiles) -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
         let path = self.path(shard);
         let new = path.with_extension("redb.new");
         let file = self.disk.create(&new).map_err(StorageError::io("create", &new))?;
-        let sequence = old.map_or(0, |old| old.instance.file.sequence());
         let write = || {
             let file = PageFile::create(file, Arc::clone(&path), self.owner(shard), sequence);
-            let base = Base::new(shard, self.instance(file, self.page_bytes, false)?, self);
-            fill(&base)?;
+            let store = Store::new(shard, self.instance(file, self.store_cache_bytes, false)?);
+            store.check()?;
+            let filled = fill(self.tables(store))?;
             self.disk.rename(&new, &path).map_err(StorageError::io("rename", &new))?;
-            Ok(base)
+            Ok(filled)
         };
         write().inspect_err(|_| directory::discard(&*self.disk, &new))
+    }
+
+    /// Writes a store without any versions.
+    pub(crate) fn create(self: &Arc<Self>, shard: ShardId) -> Result<Manifest, StorageError> {
+        self.write(shard, 0, |tables| Loader::new(tables, BaseState::default()).finish())
     }
 
     fn owner(&self, shard: ShardId) -> Owner {
@@ -198,19 +272,5 @@ impl BaseFiles {
             .create_with_backend(Backend(Arc::clone(&file), Arc::clone(&self.damage)))
             .map_err(StorageError::base(&file.path))?;
         Ok(Instance { file, database })
-    }
-}
-
-impl Base {
-    /// Fails if a copy of the header is damaged, which the other copies make up for.
-    pub(crate) fn check_headers(&self) -> Result<(), StorageError> {
-        let damage = |block: &u64| {
-            StorageError::corrupt(
-                &self.path,
-                block * PAGE,
-                "checksum mismatch in one of four copies of the header",
-            )
-        };
-        self.instance.file.invalid_headers.first().map(damage).map_or(Ok(()), Err)
     }
 }

@@ -1,16 +1,19 @@
-//! Reads the versions of a base into leaves.
+//! Reads the versions of a base into leaves, and adds those of a flush to the resident ones.
 
-use std::ops::Bound;
+use std::iter::Peekable;
 use std::sync::Arc;
 
-use common::ids::RelationId;
+use common::ids::{RelationId, Timestamp};
+use table_files::{Access, Fate, KeySpan, Retention, Runs, Stamp};
 
+use super::BaseView;
 use super::resident::Vacancy;
-use super::{BaseView, bounds, guarded};
 use crate::error::StorageError;
 use crate::tree::{Fence, LEAF_BYTES, Leaf, Position, Seek, Sorted, Version};
-use crate::version::{Content, VersionKey};
+use crate::version::{Content, compare_keys, successor};
 
+/// A leaf that a flush would make larger than this is read again instead.
+const PATCHED_BYTES_MAX: usize = 2 * LEAF_BYTES;
 /// A leaf that is larger, because of one large row, does not stay in memory.
 const RESIDENT_BYTES_MAX: usize = 16 * LEAF_BYTES;
 /// The size of a small version, for sizing buffers.
@@ -62,13 +65,92 @@ impl BaseView {
         if versions.bytes() > RESIDENT_BYTES_MAX {
             return Some(Arc::new(Leaf { versions: std::mem::take(versions), ..leaf }));
         }
-        let leaf = Arc::new(Leaf {
-            versions: versions.copy(0..versions.len()),
-            generation: self.generation,
-            ..leaf
-        });
+        leaf.versions = match leaf.has_whole_keys() {
+            true => self.needed(relation, versions.iter()),
+            false => versions.copy(0..versions.len()),
+        };
+        let leaf = Arc::new(Leaf { generation: self.generation, ..leaf });
         self.resident.add(relation, &leaf);
         Some(leaf)
+    }
+
+    /// Of all versions of some keys, in their order, those that a reader of this view may need. A
+    /// deletion stays while a file may have it: it would hide a version that is written with an old
+    /// timestamp, so that writer must find it.
+    fn needed<'a>(
+        &self,
+        relation: RelationId,
+        versions: impl Iterator<Item = Version<'a>>,
+    ) -> Sorted {
+        let fate = self.transactions.fates(self.state.applied);
+        let retention = Retention { oldest: self.state.oldest, fate: &fate };
+        let mut filter = self.runs(relation).map(Runs::flush_filter).unwrap_or_default();
+        let keep = |Version { key, written, content }: Version<'a>| {
+            let stamp = Stamp { written, tag: content.tag };
+            let Stamp { written, tag } =
+                filter.keep(retention, key, stamp, content.value.is_none())?;
+            Some(Version { key, written, content: Content { tag, ..content } })
+        };
+        Sorted::of(&versions.filter_map(keep).collect::<Vec<_>>())
+    }
+
+    /// Adds the versions that a flush has made part of this view to the leaves of earlier ones.
+    /// Until that is done, readers of this view must also have the flushed memtable.
+    pub(crate) fn patch<'a>(
+        &self,
+        relation: RelationId,
+        flushed: impl Iterator<Item = Version<'a>>,
+    ) {
+        let mut flushed = flushed.peekable();
+        while let Some(leaf) =
+            flushed.peek().and_then(|it| self.resident.leaf_from(relation, it.key))
+        {
+            while flushed.next_if(|it| compare_keys(it.key, &leaf.lo.key).is_lt()).is_some() {}
+            let Some(key) = flushed.peek().map(|it| it.key) else { return };
+            if !leaf.ends_after(Position::of(key)) {
+                continue;
+            }
+            if !leaf.has_whole_keys() {
+                self.resident.invalidate(relation, key, Some(&successor(key)));
+                while flushed.next_if(|it| it.key == key).is_some() {}
+                continue;
+            }
+            let patched = self.patched(relation, &leaf, &mut flushed);
+            if leaf.generation < self.generation {
+                self.resident.replace(relation, &leaf, patched);
+            }
+        }
+    }
+
+    /// Takes the flushed versions of a leaf, and returns the leaf with them unless it should go.
+    fn patched<'a>(
+        &self,
+        relation: RelationId,
+        leaf: &Leaf,
+        flushed: &mut Peekable<impl Iterator<Item = Version<'a>>>,
+    ) -> Option<Leaf> {
+        let (mut versions, mut bytes) = (Vec::new(), 0);
+        let mut stored = leaf.versions.iter().peekable();
+        while let Some(version) = flushed.next_if(|it| leaf.ends_after(it.position())) {
+            bytes += version.bytes();
+            if bytes <= RESIDENT_BYTES_MAX {
+                versions.extend(std::iter::from_fn(|| {
+                    stored.next_if(|it| it.position() < version.position())
+                }));
+                stored.next_if(|it| it.position() == version.position());
+                versions.push(version);
+            }
+        }
+        let versions = (bytes <= RESIDENT_BYTES_MAX)
+            .then(|| self.needed(relation, versions.into_iter().chain(stored)))?;
+        // The files may have no intent of a decided transaction, whose outcome is then forgotten.
+        let fate = self.transactions.fates(self.state.applied);
+        let is_decided = |it: Version<'_>| {
+            it.content.tag.is_some_and(|tag| fate(tag, it.written) != Fate::Undecided)
+        };
+        let stays = versions.bytes() <= PATCHED_BYTES_MAX && !versions.iter().any(is_decided);
+        let patched = Leaf::new(versions, leaf.lo.clone(), leaf.hi.clone());
+        stays.then_some(Leaf { generation: self.generation, ..patched })
     }
 
     /// A leaf for one reader: about so many bytes from one end of `lo..hi`.
@@ -90,8 +172,7 @@ impl BaseView {
     }
 
     /// Adds versions of `lo..hi` at the end of `out`, or in reverse at its start: at least one, and
-    /// more while it stays within `bytes_max`. Returns where it has stopped, unless it has read
-    /// all.
+    /// more until it has `bytes_max`. Returns where it has stopped, unless it has read all.
     fn read(
         &self,
         relation: RelationId,
@@ -100,49 +181,38 @@ impl BaseView {
         bytes_max: usize,
         out: &mut Sorted,
     ) -> Result<Option<Fence>, StorageError> {
-        if hi.is_some_and(|hi| hi <= lo) {
+        let Some(runs) = self.runs(relation).filter(|_| hi.is_none_or(|hi| lo < hi)) else {
             return Ok(None);
-        }
-        let encode =
-            |position: Position<'_>| VersionKey::encode(relation, position.key, position.at);
-        let upper =
-            hi.map_or_else(|| bounds(relation, &[], None).1, |hi| Bound::Excluded(encode(hi)));
-        let (lower, before) = (encode(lo), out.len());
-        guarded(|| {
-            let range = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
-            let mut stored =
-                self.versions.range::<&[u8]>(range).map_err(StorageError::base(&self.path))?;
-            while let Some(next) = if reverse { stored.next_back() } else { stored.next() } {
-                let (position, content) = next.map_err(StorageError::base(&self.path))?;
-                let version = self.version(position.value(), content.value())?;
-                if out.len() > before && out.bytes() + version.bytes() > bytes_max {
-                    return Ok(Some(match reverse {
-                        true => Fence::after(version.position(), out.position(0)),
-                        false => Fence::before(out.position(out.len() - 1), version.position()),
-                    }));
-                }
-                out.insert(if reverse { 0 } else { out.len() }, version);
+        };
+        let after = hi.filter(|hi| hi.at != Timestamp::MAX).map(|hi| successor(hi.key));
+        let keys = KeySpan { lo: lo.key, hi: after.as_deref().or(hi.map(|hi| hi.key)) };
+        let cursor = match if reverse { hi } else { Some(lo) } {
+            Some(start) => runs.cursor_from(keys, reverse, (start.key, start.at)),
+            None => runs.cursor(keys, reverse, Access::Random),
+        };
+        let (mut cursor, before) = (cursor.map_err(self.error())?, out.len());
+        while cursor.step().map_err(self.error())? {
+            let position = Position { key: cursor.key(), at: cursor.stamp().written };
+            if if reverse { position < lo } else { hi.is_some_and(|hi| hi <= position) } {
+                break;
             }
-            Ok(None)
-        })
-    }
-
-    /// A version as redb has it.
-    pub(crate) fn version<'a>(
-        &self,
-        position: &'a [u8],
-        content: &'a [u8],
-    ) -> Result<Version<'a>, StorageError> {
-        let (key, written) = (VersionKey::key(position), VersionKey::timestamp(position));
-        Ok(Version { key, written, content: self.content(content)? })
-    }
-
-    pub(crate) fn content<'a>(&self, bytes: &'a [u8]) -> Result<Content<'a>, StorageError> {
-        Content::decode(bytes)
-            .ok_or_else(|| StorageError::malformed(&self.path, "a version with unknown content"))
+            if out.len() > before && out.bytes() >= bytes_max {
+                return Ok(Some(match reverse {
+                    true => Fence::after(position, out.position(0)),
+                    false => Fence::before(out.position(out.len() - 1), position),
+                }));
+            }
+            let version = from_file(cursor.version().map_err(self.error())?);
+            out.insert(if reverse { 0 } else { out.len() }, version);
+        }
+        Ok(None)
     }
 }
 
+fn from_file(table_files::Version { key, stamp, value }: table_files::Version<'_>) -> Version<'_> {
+    Version { key, written: stamp.written, content: Content { tag: stamp.tag, value } }
+}
+
 fn buffer(bytes: usize) -> Sorted {
-    Sorted::with_capacity(bytes / SMALL_VERSION_BYTES, bytes)
+    Sorted::with_capacity(bytes / SMALL_VERSION_BYTES, bytes + LEAF_BYTES / 8)
 }

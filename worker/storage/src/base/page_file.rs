@@ -25,8 +25,8 @@
 //!
 //! redb refuses all reads after a write has failed, so it never learns of one. Instead the file is
 //! *detached*: from then on writes stay in memory, and the disk keeps the last commit. The writer
-//! finds out by [`PageFile::check`] and opens the file again, while readers finish on the detached
-//! one. A file that is only inspected is detached from the start.
+//! finds out by [`PageFile::check`] and opens the file again, and until then readers use the
+//! detached one. A file that is only inspected is detached from the start.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -367,12 +367,7 @@ impl PageFile {
     }
 
     fn read_at(&self, out: &mut [u8], offset: u64) -> Result<(), StorageError> {
-        self.file.read_at(out, offset).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => {
-                StorageError::corrupt(&self.path, offset, "the file is too short")
-            }
-            _ => StorageError::io("read", &self.path)(error),
-        })
+        self.file.read_at(out, offset).map_err(StorageError::unread(&self.path, offset))
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {

@@ -1,19 +1,23 @@
-//! The leaves of a base that stay in memory, so that a read need not go through redb.
+//! The leaves of a base that stay in memory, so that a read need not go through its table files.
 //!
 //! All views of an open base share them. Each change of the base begins a new *generation*, and
-//! removes the leaves that it touches before it commits. Only a view of the current generation adds
+//! replaces or removes the leaves whose rows it changes. Only a view of the current generation adds
 //! leaves. So a leaf is right for every view of its own generation or a later one.
+//!
+//! A merge changes no row, and so removes only the *fragile* leaves. Those have an intent, whose
+//! outcome may be forgotten once the files have none; a deletion, which scans would pass for ever;
+//! or only some versions of a key, which need not fit the others any more.
 //!
 //! The bases of an engine share one budget. Beyond it, a clock evicts leaves of the base that has
 //! the most.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::Waker;
 
-use common::ids::RelationId;
+use common::ids::{RelationId, Timestamp};
 use parking_lot::{Mutex, RwLock};
 
 use super::preload::Misses;
@@ -94,11 +98,15 @@ pub(crate) struct Resident {
 struct State {
     /// None is empty.
     trees: BTreeMap<RelationId, Tree>,
+    /// Where the fragile leaves begin.
+    fragile: BTreeSet<Start>,
     generation: u64,
     bytes: usize,
     /// Where the clock goes on.
     hand: Option<(RelationId, Fence)>,
 }
+
+type Start = (RelationId, Box<[u8]>, Timestamp);
 
 /// A range of positions without a leaf.
 #[derive(Debug)]
@@ -111,6 +119,15 @@ fn size_of_leaf(leaf: &Leaf) -> usize {
     let fences = 2 * leaf.lo.key.len() + leaf.hi.as_ref().map_or(0, |hi| hi.key.len());
     let bytes = 2 * size_of::<Leaf>() + leaf.versions.allocated() + fences;
     bytes + bytes / ROUNDING_PART
+}
+
+fn start_of(relation: RelationId, leaf: &Leaf) -> Start {
+    (relation, leaf.lo.key.clone(), leaf.lo.position().at)
+}
+
+fn is_fragile(leaf: &Leaf) -> bool {
+    let mut contents = leaf.versions.iter().map(|version| version.content);
+    !leaf.has_whole_keys() || contents.any(|it| it.tag.is_some() || it.value.is_none())
 }
 
 impl State {
@@ -203,6 +220,7 @@ impl Resident {
 
     /// Keeps a leaf, unless the base has changed since it was read or another reader was first.
     pub(super) fn add(&self, relation: RelationId, leaf: &Arc<Leaf>) {
+        let is_fragile = is_fragile(leaf);
         let mut state = self.state.write();
         if state.generation != leaf.generation
             || state.overlaps(relation, leaf.lo.position(), leaf.hi.as_ref().map(Fence::position))
@@ -210,13 +228,48 @@ impl Resident {
             return;
         }
         state.trees.entry(relation).or_default().add_leaf(Arc::clone(leaf));
+        if is_fragile {
+            state.fragile.insert(start_of(relation, leaf));
+        }
         state.bytes += size_of_leaf(leaf);
         self.budget.bytes.fetch_add(size_of_leaf(leaf), Relaxed);
         drop(state);
         self.budget.evict();
     }
 
-    /// Removes the leaves with keys in `lo..hi`, whose versions are about to change.
+    /// The first leaf that has a key or comes after it.
+    pub(super) fn leaf_from(&self, relation: RelationId, key: &[u8]) -> Option<Arc<Leaf>> {
+        let (state, position) = (self.state.read(), Position::of(key));
+        let mut leaves = state.trees.get(&relation)?.leaves_from(Seek::At(position));
+        leaves.find(|leaf| leaf.ends_after(position)).cloned()
+    }
+
+    /// Removes a leaf, unless it has gone already, and adds another in its place.
+    pub(super) fn replace(&self, relation: RelationId, old: &Arc<Leaf>, new: Option<Leaf>) {
+        let (mut state, seek) = (self.state.write(), Seek::At(old.lo.position()));
+        let found = state.trees.get(&relation).and_then(|tree| tree.leaf(seek));
+        if found.is_some_and(|found| Arc::ptr_eq(found, old)) {
+            self.remove(&mut state, relation, seek);
+            drop(state);
+            if let Some(new) = new {
+                new.is_used.store(old.is_used.load(Relaxed), Relaxed);
+                self.add(relation, &Arc::new(new));
+            }
+        }
+    }
+
+    /// Removes the fragile leaves of a relation, whose files have lost versions.
+    pub(crate) fn remove_fragile(&self, relation: RelationId) {
+        let first: Start = (relation, Box::default(), Timestamp::MIN);
+        while let mut state = self.state.write()
+            && let Some((_, key, at)) =
+                state.fragile.range(&first..).next().filter(|it| it.0 == relation).cloned()
+        {
+            self.remove(&mut state, relation, Seek::At(Position { key: &key, at }));
+        }
+    }
+
+    /// Removes the leaves with keys in `lo..hi`, whose versions have changed.
     pub(crate) fn invalidate(&self, relation: RelationId, lo: &[u8], hi: Option<&[u8]>) {
         let (lo, hi) = (Position::of(lo), hi.map(Position::of));
         while self.state.read().overlaps(relation, lo, hi) {
@@ -226,9 +279,13 @@ impl Resident {
 
     fn remove(&self, state: &mut State, relation: RelationId, seek: Seek<'_>) -> Option<()> {
         let tree = state.trees.get_mut(&relation)?;
-        let bytes = size_of_leaf(&*tree.remove_leaf(seek)?);
+        let leaf = tree.remove_leaf(seek)?;
+        let bytes = size_of_leaf(&leaf);
         if tree.is_empty() {
             state.trees.remove(&relation);
+        }
+        if !state.fragile.is_empty() {
+            state.fragile.remove(&start_of(relation, &leaf));
         }
         state.bytes -= bytes;
         self.budget.bytes.fetch_sub(bytes, Relaxed);

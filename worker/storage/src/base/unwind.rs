@@ -6,7 +6,7 @@
 //! hook.
 //!
 //! A write transaction does hold locks at that point and must never run inside [`guarded`]. It gets
-//! the error, and the base is then reopened.
+//! the error, and the store is then reopened.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -20,9 +20,9 @@ thread_local! {
 /// The payload of the unwinding.
 struct Unreadable(StorageError);
 
-/// Runs code that only reads from bases.
+/// Runs code that only reads from stores.
 #[inline]
-pub(crate) fn guarded<T>(
+pub(super) fn guarded<T>(
     read: impl FnOnce() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
     let was_guarded = IS_GUARDED.replace(true);

@@ -1,7 +1,7 @@
 //! Checkpoint scheduling, and backpressure on appends while checkpoints lag or fail.
 //!
 //! The checkpoint thread sleeps until it is asked for something. It wakes by itself, once a second,
-//! while work is unfinished or disk space is tight.
+//! while table files wait for their readers or disk space is tight.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -11,8 +11,10 @@ use std::time::Duration;
 use common::error::SqlError;
 use common::sqlstate::SqlState;
 
-use super::Shared;
+use super::{SHORT_BYTES, Shared};
 use crate::error::StorageError;
+use crate::record::{Frame, Record};
+use crate::shapes;
 use crate::space::Demand;
 
 /// Active and frozen memtables together take this many times their limit at most; the active ones
@@ -27,7 +29,7 @@ const LOG_BYTES_PER_CHECKPOINT: u64 = 192 << 20;
 /// free space, but not below [`LOG_BYTES_MIN`].
 const AVAILABLE_PART: u64 = 4;
 const LOG_BYTES_MIN: u64 = 1 << 20;
-/// How long the thread waits after a failure, and between sweeps of stale keys.
+/// How long the thread waits after a failure, and between looks at retired files.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long it waits after it has met damage, which does not go away; a drop ends the wait.
 const DAMAGE_PAUSE: Duration = Duration::from_secs(30);
@@ -40,7 +42,11 @@ pub(crate) struct Control {
     /// A checkpoint.
     pub(super) wanted: bool,
     /// A look at what was dropped.
-    reclaim: bool,
+    pub(super) reclaim: bool,
+    /// A look at which merges are due.
+    pub(super) tidy: bool,
+    /// A look at the files that merges have retired.
+    pub(super) collect: bool,
     pub(super) trim: bool,
     preload: bool,
     pub(super) stop: bool,
@@ -57,6 +63,7 @@ enum Task {
     TrimLog,
     Preload,
     Tidy,
+    Collect,
 }
 
 /// Asks the checkpoint thread to preload leaves.
@@ -77,6 +84,8 @@ impl Control {
         let requests = [
             (&mut self.wanted, Task::Checkpoint),
             (&mut self.reclaim, Task::Reclaim),
+            (&mut self.tidy, Task::Tidy),
+            (&mut self.collect, Task::Collect),
             (&mut self.trim, Task::TrimLog),
             (&mut self.preload, Task::Preload),
         ];
@@ -96,7 +105,7 @@ impl Shared {
         self.memtable_bytes_max.load(Ordering::Relaxed)
     }
 
-    fn memtable_bytes(&self) -> usize {
+    pub(super) fn memtable_bytes(&self) -> usize {
         self.active_bytes.load(Ordering::Acquire) + self.frozen_bytes.load(Ordering::Acquire)
     }
 
@@ -120,10 +129,15 @@ impl Shared {
     }
 
     /// Whether the disk has room for new frames in the log, and for them and the memtables in the
-    /// bases, whose pages are not full.
+    /// bases, where they may not shrink.
     fn has_space_for(&self, frame_bytes: usize, memtable_bytes: usize) -> bool {
         let flushed = (frame_bytes + memtable_bytes) as u64;
-        self.space.has(frame_bytes as u64 + flushed + flushed / 4)
+        let has_space = self.space.has(frame_bytes as u64 + flushed + flushed / 4);
+        // A checkpoint may still make the room that memtables lack.
+        if !has_space && memtable_bytes == 0 {
+            self.space.note_refusal();
+        }
+        has_space
     }
 
     fn is_full(&self) -> bool {
@@ -135,12 +149,17 @@ impl Shared {
     }
 
     /// Asks for what is due after an append, successful or not. The caller holds no lock.
-    pub(super) fn request_work(&self, has_dropped: bool) {
+    pub(super) fn request_work(&self, frames: &[Frame]) {
+        let records = || frames.iter().flatten().map(|(_, record)| record);
+        let has_dropped = records().any(|record| matches!(record, Record::DropRange { .. }));
+        let has_shape = records()
+            .any(|it| matches!(it, Record::Metadata { key, value: Some(_) } if shapes::relation_of(key).is_some()));
         let wanted = self.wants_checkpoint();
-        if wanted || has_dropped || self.space.is_tight() {
+        if wanted || has_dropped || has_shape || self.space.is_tight() {
             self.wake(|control| {
                 control.wanted |= wanted;
                 control.reclaim |= has_dropped;
+                control.tidy |= has_shape;
             });
         }
     }
@@ -163,16 +182,23 @@ impl Shared {
 
     /// Waits until there is room for an append of that size, in memory and on the disk.
     pub(super) fn wait_for_room(&self, demand: Demand, bytes: usize) -> Result<(), StorageError> {
+        if bytes > SHORT_BYTES && self.has_thread {
+            std::thread::sleep(self.merges.delay(bytes));
+        }
         if demand < Demand::Rows {
             return self.wait_for_checkpoint(demand, bytes);
         }
         if self.space.recover() {
-            self.wait_for_checkpoint(demand, bytes)?;
+            self.wait_for_checkpoint(demand, bytes).inspect_err(|error| {
+                if error.is_disk_full() {
+                    self.space.note_refusal();
+                }
+            })?;
             if self.has_space_for(bytes, 0) || self.wait_for_log_removal(bytes) {
                 return Ok(());
             }
         }
-        self.request_work(false);
+        self.request_work(&[]);
         Err(self.space.no_room())
     }
 
@@ -219,7 +245,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns whether stale keys are left to sweep, if the task has looked.
+    /// Returns whether retired files are left to remove, if the task has looked.
     fn do_task(&self, task: Task) -> Result<Option<bool>, StorageError> {
         if task == Task::Preload {
             let bases = self.shards.iter().filter_map(|shard| shard.layers.load().base.clone());
@@ -230,8 +256,8 @@ impl Shared {
         if task == Task::TrimLog {
             return self.remove_log().map(|()| None);
         }
-        if task == Task::Reclaim && !self.has_dropped_much() {
-            return self.shrink_bases().map(|()| None);
+        if task == Task::Collect || (task == Task::Reclaim && !self.has_dropped_much()) {
+            return self.collect().map(Some);
         }
         let mut flushed = Ok(());
         if task != Task::Tidy {
@@ -254,7 +280,7 @@ impl Shared {
             if control.failure.is_some() || (is_due && self.space.is_tight()) {
                 control.wanted = true;
             }
-            if let Some(task) = control.take_request().or(is_due.then_some(Task::Tidy)) {
+            if let Some(task) = control.take_request().or(is_due.then_some(Task::Collect)) {
                 return Some(task);
             }
             if is_unfinished || self.space.is_tight() {
@@ -262,6 +288,8 @@ impl Shared {
                     !(control.stop
                         || control.wanted
                         || control.reclaim
+                        || control.tidy
+                        || control.collect
                         || control.trim
                         || control.preload)
                 };

@@ -9,20 +9,27 @@
 //! them and has a later position, so that rows which were dropped, deleted or aborted meanwhile
 //! need no disk space.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque, btree_map};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use telemetry::metrics::{METRICS, Timer};
 
-use common::ids::{LogPosition, ShardId, Timestamp, TransactionId};
+use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
+use table_files::KeySpan;
+use telemetry::metrics::{METRICS, Timer};
 
 use crate::base::{Base, BaseView};
 use crate::checkpoint_file::CheckpointState;
 use crate::engine::{Shard, Shared};
 use crate::error::StorageError;
 use crate::flush::{self, Rules};
+use crate::memtable::Memtable;
+use crate::shapes::SHAPED_BYTES_MIN;
 use crate::transactions::{Entry, forgetting_bound, remembered_decisions};
 use crate::view::Layers;
+
+/// Once intents in table files keep more outcomes than this from being forgotten, merges remove
+/// them.
+const KEPT_OUTCOMES_MAX: u64 = 4_096;
 
 /// Decisions that nothing needs any more, as soon as the readers of then are gone.
 #[derive(Debug)]
@@ -31,7 +38,7 @@ struct Forgettable {
     readers: Vec<Weak<Layers>>,
 }
 
-/// The state that only checkpoints touch.
+/// The state that only checkpoints and the commits of merges touch.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpointer {
     pub(crate) bases: BTreeMap<ShardId, Base>,
@@ -42,14 +49,8 @@ pub(crate) struct Checkpointer {
 }
 
 impl Checkpointer {
-    /// The transactions that have tagged versions in the bases, as they are on disk.
-    fn tagged(&self) -> Result<HashSet<TransactionId>, StorageError> {
-        let mut tagged = HashSet::new();
-        for base in self.bases.values() {
-            base.check()?;
-            tagged.extend(base.tagged()?);
-        }
-        Ok(tagged)
+    fn base(&mut self, id: ShardId) -> &mut Base {
+        self.bases.get_mut(&id).expect("the shard has been flushed")
     }
 
     fn publish(&mut self, shard: &Shard, layers: Layers) {
@@ -57,18 +58,6 @@ impl Checkpointer {
         self.retired.push(Arc::downgrade(&old));
         drop(old);
         self.retired.retain(|layers| layers.strong_count() > 0);
-    }
-
-    /// Shows readers a new state of a shard's base.
-    pub(crate) fn publish_base(&mut self, shard: &Shard, view: BaseView) {
-        let layers = shard.layers.load_full();
-        let next = Layers {
-            active: Arc::clone(&layers.active),
-            frozen: layers.frozen.clone(),
-            base: Some(Arc::new(view)),
-        };
-        drop(layers);
-        self.publish(shard, next);
     }
 }
 
@@ -145,7 +134,12 @@ impl Shared {
         checkpointer: &mut Checkpointer,
         state: CheckpointState,
     ) -> Result<(), StorageError> {
-        let rules = self.rules(state.position, state.oldest_snapshot);
+        let rules = Rules {
+            transactions: &self.transactions,
+            position: state.position,
+            oldest: state.oldest_snapshot,
+            space: &self.space,
+        };
         let flush = |id| {
             self.flush_shard(checkpointer, id, &rules).inspect_err(|error| self.space.note(error))
         };
@@ -160,16 +154,6 @@ impl Shared {
         Ok(())
     }
 
-    fn rules(&self, position: LogPosition, oldest: Timestamp) -> Rules<'_> {
-        Rules {
-            transactions: &self.transactions,
-            position,
-            oldest,
-            space: &self.space,
-            memtable_bytes_max: self.memtable_limit(),
-        }
-    }
-
     fn flush_shard(
         &self,
         checkpointer: &mut Checkpointer,
@@ -178,10 +162,7 @@ impl Shared {
     ) -> Result<(), StorageError> {
         let shard = &self.shards[id.0 as usize];
         let Some(frozen) = shard.layers.load().frozen.clone() else { return Ok(()) };
-        self.remove_dropped(checkpointer, id, &frozen.drops(), rules)?;
-        self.with_base(checkpointer, id, |base, publish| {
-            flush::flush(base, &frozen, rules, publish)
-        })?;
+        self.flush_memtable(checkpointer, id, &frozen, rules)?;
         let layers = shard.layers.load_full();
         let next =
             Layers { active: Arc::clone(&layers.active), frozen: None, base: layers.base.clone() };
@@ -190,14 +171,73 @@ impl Shared {
         Ok(())
     }
 
+    fn flush_memtable(
+        &self,
+        checkpointer: &mut Checkpointer,
+        id: ShardId,
+        memtable: &Memtable,
+        rules: &Rules<'_>,
+    ) -> Result<(), StorageError> {
+        if let btree_map::Entry::Vacant(place) = checkpointer.bases.entry(id) {
+            place.insert(Base::new(self.bases.create(id)?, &self.transactions));
+        }
+        if flush::drop_ranges(checkpointer.base(id), &memtable.drops(), rules)? {
+            self.publish_base(checkpointer, id);
+            checkpointer.base(id).manifest.remove_retired();
+        }
+        let (shard, contents) = (&self.shards[id.0 as usize], memtable.contents());
+        let shape = |relation| shard.shape(relation).unwrap_or_default();
+        flush::flush(checkpointer.base(id), (memtable, &contents), shape, rules)?;
+        let view = self.publish_base(checkpointer, id);
+        contents.relations().for_each(|own| view.patch(own.relation(), own.versions()));
+        self.note_flushed(&view, contents.relations().map(|own| own.relation()));
+        Ok(())
+    }
+
+    /// See [`crate::Engine::take_flushed`].
+    pub(super) fn note_flushed(
+        &self,
+        base: &BaseView,
+        relations: impl Iterator<Item = RelationId>,
+    ) {
+        let (shard, mut flushed) = (base.tables.store.shard, self.flushed.lock());
+        for relation in relations {
+            match base.bytes_in(relation, KeySpan::ALL) >= SHAPED_BYTES_MIN {
+                true => flushed.insert((shard, relation)),
+                false => flushed.remove(&(shard, relation)),
+            };
+        }
+    }
+
+    /// Shows readers the present state of a shard's base.
+    pub(super) fn publish_base(
+        &self,
+        checkpointer: &mut Checkpointer,
+        id: ShardId,
+    ) -> Arc<BaseView> {
+        let (shard, view) = (&self.shards[id.0 as usize], checkpointer.base(id).view());
+        let layers = shard.layers.load_full();
+        let next = Layers {
+            active: Arc::clone(&layers.active),
+            frozen: layers.frozen.clone(),
+            base: Some(Arc::clone(&view)),
+        };
+        drop(layers);
+        checkpointer.publish(shard, next);
+        view
+    }
+
     fn store_checkpoint(
         &self,
         checkpointer: &mut Checkpointer,
         mut state: CheckpointState,
     ) -> Result<(), StorageError> {
-        for id in checkpointer.bases.keys().copied().collect::<Vec<_>>() {
-            self.reopen_if_failed(checkpointer, id)?;
-            state.bases.insert(id, checkpointer.bases[&id].sequence()?);
+        for (id, Base { manifest, .. }) in &mut checkpointer.bases {
+            if !manifest.is_sure() {
+                manifest.commit(manifest.edit())?;
+            }
+            self.bases.reopen_if_failed(&manifest.tables.store)?;
+            state.bases.insert(*id, manifest.tables.store.sequence()?);
         }
         self.bases.sync()?;
         state.number = self.sync_marker.mark().checkpoint + 1;
@@ -211,45 +251,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Writes to a shard's base (created if it is not there) and publishes each new state of it.
-    pub(crate) fn with_base<T>(
-        &self,
-        checkpointer: &mut Checkpointer,
-        id: ShardId,
-        work: impl FnOnce(&Base, flush::Publish<'_>) -> Result<T, StorageError>,
-    ) -> Result<T, StorageError> {
-        if checkpointer.bases.contains_key(&id) {
-            self.make_writable(checkpointer, id)?;
-        }
-        let base = match checkpointer.bases.remove(&id) {
-            Some(base) => base,
-            None => self.bases.write(id, None, Base::initialize)?,
-        };
-        let shard = &self.shards[id.0 as usize];
-        let result = work(&base, &mut |view| checkpointer.publish_base(shard, view));
-        checkpointer.bases.insert(id, base);
-        // At once: it frees the memory of unwritten pages, and after a failed read redb serves no
-        // other.
-        if let Err(error) = self.reopen_if_failed(checkpointer, id) {
-            tracing::warn!(%error, "a base file could not be reopened");
-        }
-        result
-    }
-
-    /// Cleans some stale keys in each base. Returns whether more wait.
-    pub(crate) fn sweep(&self, checkpointer: &mut Checkpointer) -> Result<bool, StorageError> {
-        let position = LogPosition(self.checkpoint_position.load(Ordering::Acquire));
-        let rules = self.rules(position, Timestamp(self.oldest_snapshot.load(Ordering::Acquire)));
-        let ids: Vec<_> = checkpointer.bases.keys().copied().collect();
-        let sweep = |id| {
-            self.with_base(checkpointer, id, |base, publish| flush::sweep(base, &rules, publish))
-        };
-        let results: Vec<_> = ids.into_iter().map(sweep).collect();
-        results.into_iter().try_fold(false, |more, result| Ok(more | result?))
-    }
-
     /// Forgets decisions that no version, no reader and no late question needs.
-    pub(crate) fn forget(&self, checkpointer: &mut Checkpointer) -> Result<(), StorageError> {
+    pub(crate) fn forget(&self, checkpointer: &mut Checkpointer) {
         let position = LogPosition(self.checkpoint_position.load(Ordering::Acquire));
         let entries = self.transactions.entries();
         let bound = self.raise_forgotten_below(&entries);
@@ -265,7 +268,11 @@ impl Shared {
         decided.sort_unstable();
         decided.truncate(decided.len().saturating_sub(remembered_decisions()));
         decided.retain(|(.., time)| *time < bound);
-        let tagged = if decided.is_empty() { HashSet::new() } else { checkpointer.tagged()? };
+        let bases = checkpointer.bases.values().filter(|_| !decided.is_empty());
+        let tagged: HashSet<_> = bases.flat_map(|base| base.manifest.tags()).collect();
+        let kept = decided.iter().filter(|(_, id, _)| tagged.contains(id)).count() as u64;
+        let kept_max = common::simulation::shrunk("outcomes kept by intents", 0, KEPT_OUTCOMES_MAX);
+        self.remembers_too_much.store(kept > kept_max, Ordering::Relaxed);
         let unneeded =
             |id: &TransactionId| !tagged.contains(id) && !checkpointer.forgetting.contains(id);
         let ids: HashSet<_> = decided.into_iter().map(|(_, id, _)| id).filter(unneeded).collect();
@@ -281,7 +288,6 @@ impl Shared {
             checkpointer.forgetting.retain(|id| !front.ids.contains(id));
             checkpointer.forgettable.pop_front();
         }
-        Ok(())
     }
 
     /// Announces how far the decisions of the table may be forgotten, before any of them is.

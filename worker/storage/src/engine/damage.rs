@@ -1,17 +1,21 @@
 //! Damage that an open engine meets, and scrubbing: reading all rows in order to meet it early.
 
-use std::ops::Bound;
+use std::collections::BTreeMap;
+
+use common::ids::RelationId;
+use table_files::{FileId, KeySpan};
 
 use super::Engine;
-use crate::base::{BaseView, guarded};
+use crate::base::BaseView;
 use crate::error::StorageError;
 
-/// How far a scrub has come. It holds no pages, so a scrub may take any time.
+/// How far a scrub has come. It holds no file, so a scrub may take any time. It goes through the
+/// files of a relation by their ids, and may leave out those that are written meanwhile.
 #[derive(Debug, Default)]
 pub struct ScrubPosition {
     shard: usize,
-    /// The last version that was read.
-    after: Option<Vec<u8>>,
+    /// The file with which it goes on, and the group of blocks in that.
+    next: Option<(RelationId, FileId, usize)>,
 }
 
 impl Engine {
@@ -20,18 +24,19 @@ impl Engine {
         self.shared.bases.damage.get().map(String::as_str)
     }
 
-    /// Reads about so many bytes of the versions in the bases. Returns where to go on, if anywhere.
+    /// Reads about so many bytes of the table files. Returns where to go on, if anywhere.
     pub fn scrub(
         &self,
         mut from: ScrubPosition,
-        mut bytes: usize,
+        bytes: usize,
     ) -> Result<Option<ScrubPosition>, StorageError> {
+        let mut budget = bytes as u64;
         while let Some(shard) = self.shared.shards.get(from.shard) {
-            let (base, after) = (shard.layers.load().base.clone(), from.after.take());
+            let base = shard.layers.load().base.clone();
             if let Some(base) = base {
-                from.after = guarded(|| read_versions(&base, after.as_deref(), &mut bytes))?;
+                from.next = verify_files(&base, from.next, &mut budget)?;
             }
-            if from.after.is_some() {
+            if from.next.is_some() {
                 return Ok(Some(from));
             }
             from.shard += 1;
@@ -46,18 +51,21 @@ impl Engine {
     }
 }
 
-/// Returns the key of the version with which the budget was spent.
-fn read_versions(
+/// Returns where to go on once the budget is spent.
+fn verify_files(
     base: &BaseView,
-    after: Option<&[u8]>,
-    budget: &mut usize,
-) -> Result<Option<Vec<u8>>, StorageError> {
-    let bounds = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-    for version in base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&base.path))? {
-        let (key, content) = version.map_err(StorageError::base(&base.path))?;
-        *budget = budget.saturating_sub(key.value().len() + content.value().len());
-        if *budget == 0 {
-            return Ok(Some(key.value().to_vec()));
+    from: Option<(RelationId, FileId, usize)>,
+    budget: &mut u64,
+) -> Result<Option<(RelationId, FileId, usize)>, StorageError> {
+    let (first_relation, first_file, group) = from.unwrap_or((RelationId(0), FileId(0), 0));
+    for (relation, runs) in base.relations.range(first_relation..) {
+        let files = runs.slices(KeySpan::ALL).map(|slice| (slice.file.id().0, &slice.file));
+        let first = if *relation == first_relation { first_file.0 } else { 0 };
+        for (id, file) in files.filter(|(id, _)| *id >= first).collect::<BTreeMap<_, _>>() {
+            let group = if id == first_file.0 { group } else { 0 };
+            if let Some(group) = file.verify_from(group, budget).map_err(base.error())? {
+                return Ok(Some((*relation, file.id(), group)));
+            }
         }
     }
     Ok(None)

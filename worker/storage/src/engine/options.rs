@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::background::MEMTABLES_HELD;
+use super::merges::merges_max;
 use crate::disk::{Disk, RealDisk};
 
 /// The part of a memory budget at which memtables are flushed; they take [`MEMTABLES_HELD`] times
@@ -11,8 +12,12 @@ use crate::disk::{Disk, RealDisk};
 const MEMTABLE_PART: usize = 9;
 /// The part of a memory budget that is for columns.
 const COLUMN_PART: usize = 5;
-/// The part of a base's cache that is for redb's pages. The rest is for resident leaves.
-const PAGE_PART: usize = 3;
+/// The part of a memory budget that is for the table files that are being written.
+const FILES_PART: usize = 12;
+/// Sixteenths of the bases' cache: for redb's pages, and for those of table files. The rest is for
+/// resident leaves.
+const STORE_SIXTEENTHS: usize = 1;
+const PAGE_SIXTEENTHS: usize = 6;
 
 /// How to open an engine.
 #[derive(Clone, Debug)]
@@ -25,8 +30,10 @@ pub struct EngineOptions {
     pub segment_bytes: u64,
     /// All memtables together may be this large before a checkpoint begins.
     pub memtable_bytes_max: usize,
-    /// The cache of each shard's base. The bases share the part of it that is for leaves.
+    /// The cache of each shard's base. The bases share all but redb's part of it.
     pub base_cache_bytes: usize,
+    /// The size at which a table file ends.
+    pub file_bytes: usize,
     /// All columns that scans leave in memory.
     pub column_cache_bytes: usize,
     /// Rows that scans make columns of at a time.
@@ -37,7 +44,7 @@ pub struct EngineOptions {
 
 impl EngineOptions {
     /// The defaults: 8 shards, segments of 64 MiB, memtables of 96 MiB, page caches of 96 MiB,
-    /// columns of 192 MiB.
+    /// columns of 192 MiB, table files of 64 MiB.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self {
             dir: dir.into(),
@@ -45,47 +52,57 @@ impl EngineOptions {
             segment_bytes: 64 << 20,
             memtable_bytes_max: 96 << 20,
             base_cache_bytes: 96 << 20,
+            file_bytes: 64 << 20,
             column_cache_bytes: 192 << 20,
             column_block_rows: 8_192,
             disk: Arc::new(RealDisk),
         }
     }
 
-    /// Sizes the caches so that [`Self::memory_bytes_max`] is nearly `bytes`. Memtables are only
-    /// made smaller: recovery replays them. Set `shards` first.
+    /// Sizes the caches so that [`Self::memory_bytes_max`] is nearly `bytes`. Memtables, which
+    /// recovery replays, and table files are only made smaller. Set `shards` first.
     #[must_use]
     pub fn within(mut self, bytes: usize) -> Self {
         self.memtable_bytes_max = self.memtable_bytes_max.min(bytes / MEMTABLE_PART);
+        self.file_bytes = self.file_bytes.min(bytes / FILES_PART / files_held());
         self.column_cache_bytes = bytes / COLUMN_PART;
-        let for_pages = bytes.saturating_sub(self.memtable_memory() + self.column_cache_bytes);
+        let for_pages = bytes.saturating_sub(self.writing_memory() + self.column_cache_bytes);
         self.base_cache_bytes = for_pages / self.page_caches();
         self
     }
 
-    /// What memtables (frozen ones too), page caches and columns take when all are full. One append
-    /// may exceed it by its own size.
+    /// What memtables (frozen ones too), new table files, caches and columns take when all are
+    /// full. One append may exceed it by its own size.
     pub fn memory_bytes_max(&self) -> usize {
-        self.memtable_memory()
-            + self.column_cache_bytes
-            + self.page_caches() * self.base_cache_bytes
+        self.writing_memory() + self.column_cache_bytes + self.page_caches() * self.base_cache_bytes
     }
 
-    fn memtable_memory(&self) -> usize {
-        MEMTABLES_HELD * self.memtable_bytes_max
+    fn writing_memory(&self) -> usize {
+        MEMTABLES_HELD * self.memtable_bytes_max + files_held() * self.file_bytes
     }
 
-    /// redb's cache of each base.
+    /// redb's cache of each store.
+    pub(super) fn store_cache_bytes(&self) -> usize {
+        self.base_cache_bytes / 16 * STORE_SIXTEENTHS
+    }
+
+    /// The pages of all table files.
     pub(super) fn page_bytes(&self) -> usize {
-        self.base_cache_bytes / PAGE_PART
+        self.page_caches() * (self.base_cache_bytes / 16 * PAGE_SIXTEENTHS)
     }
 
     /// The resident leaves of all bases.
     pub(super) fn leaf_bytes(&self) -> usize {
-        self.page_caches() * (self.base_cache_bytes - self.page_bytes())
+        self.page_caches() * (self.base_cache_bytes - self.store_cache_bytes()) - self.page_bytes()
     }
 
-    /// One for each base, and one for a base that is being rewritten.
+    /// One for each base, and one for a store that is being copied.
     fn page_caches(&self) -> usize {
         self.shards as usize + 1
     }
+}
+
+/// A flush and each merge build a file in memory, in buffers of up to twice its size.
+fn files_held() -> usize {
+    2 * (1 + merges_max())
 }

@@ -1,21 +1,23 @@
 //! Opening a data directory: whose it is, what the bases have, what the log adds.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use parking_lot::{Condvar, Mutex, RwLock};
+use table_files::{Access, FileId, KeySpan, PageCache};
 
 use crate::base::resident::Budget;
-use crate::base::{BaseFiles, BaseView, guarded};
+use crate::base::{Base, BaseFiles, BaseView, Manifest};
 use crate::check::check_not_ahead;
 use crate::checkpoint_file::CheckpointState;
 use crate::column_cache::ColumnCache;
 use crate::directory::Format;
 use crate::engine::checkpoint::Checkpointer;
+use crate::engine::merges::Merges;
 use crate::engine::{EngineOptions, RecoveredTransaction, Shard, Shared};
 use crate::error::StorageError;
 use crate::log::{LogFiles, LogWriter};
@@ -24,7 +26,6 @@ use crate::record::{Frame, TransactionState};
 use crate::space::Space;
 use crate::sync_marker::SyncMarker;
 use crate::transactions::{TransactionTable, Undone};
-use crate::version::{Content, VersionKey};
 use crate::view::Layers;
 use crate::{directory, migration};
 
@@ -36,6 +37,8 @@ struct Opened {
     applied: Vec<LogPosition>,
     /// The highest oldest snapshot by which versions were removed.
     oldest_snapshot: Timestamp,
+    /// The table files that no manifest names.
+    leftovers: Vec<(ShardId, FileId)>,
 }
 
 /// Opens everything but the thread.
@@ -47,7 +50,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     let lock = directory::lock(&*disk, &directory)?;
     let identity = migration::make_current(&disk, &directory)?;
     directory::sync(&*disk, &directory)?;
-    let state = CheckpointState::load(&*disk, &directory, Format::Current(identity))?;
+    let mut state = CheckpointState::load(&*disk, &directory, Format::Current(identity))?;
     let sync_marker = SyncMarker::open(&*disk, &directory, identity.id)?;
     sync_marker.check_against(&state)?;
     let files = Arc::new(LogFiles::open(
@@ -56,27 +59,23 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
         identity.seal(),
         Some(sync_marker.mark()),
     )?);
-    let columns = ColumnCache::new(
-        options.column_cache_bytes,
-        options.column_block_rows,
-        &common::machine::spare_memory::SPARE,
-    );
-    let bases = BaseFiles {
-        page_bytes: options.page_bytes(),
-        leaves: Budget::new(options.leaf_bytes()),
-        columns,
-        ..BaseFiles::offline(Arc::clone(&disk), &directory, identity.id)
-    };
-    let opened = open_bases(&options, &bases, &state)?;
+    let bases = base_files(&options, identity.id);
+    let transactions =
+        Arc::new(TransactionTable::restored(std::mem::take(&mut state.transactions)));
+    let opened = open_bases(&options, &bases, &state, &transactions)?;
     let space = Arc::new(Space::open(Arc::clone(&disk), &directory));
     let shared = Shared {
+        this: Weak::new(),
         directory,
         bases,
+        merges: Merges::default(),
+        remembers_too_much: AtomicBool::new(false),
+        flushed: Mutex::default(),
         sync_marker,
         memtable_bytes_max: options.memtable_bytes_max.into(),
         disk,
         shards: opened.shards,
-        transactions: Arc::new(TransactionTable::restored(state.transactions)),
+        transactions,
         hold: AtomicU64::new(files.start().0),
         syncing: Mutex::default(),
         append: Mutex::new(LogWriter::new(
@@ -109,7 +108,30 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
     replay(&shared, state.position, &opened.applied)?;
     mark_recovered(&shared, state.number)?;
     shared.files.remove_leftovers()?;
+    shared.bases.discard_tables(opened.leftovers.into_iter());
+    note_shapeless(&shared);
     Ok(shared)
+}
+
+fn base_files(options: &EngineOptions, id: u64) -> Arc<BaseFiles> {
+    let spare = &common::machine::spare_memory::SPARE;
+    Arc::new(BaseFiles {
+        store_cache_bytes: options.store_cache_bytes(),
+        pages: PageCache::new(options.page_bytes()),
+        leaves: Budget::new(options.leaf_bytes()),
+        columns: ColumnCache::new(options.column_cache_bytes, options.column_block_rows, spare),
+        file_bytes: options.file_bytes.into(),
+        ..BaseFiles::offline(Arc::clone(&options.disk), &options.dir, id)
+    })
+}
+
+fn note_shapeless(shared: &Shared) {
+    for shard in &shared.shards {
+        if let Some(base) = &shard.layers.load().base {
+            let relations = base.relations.keys().copied();
+            shared.note_flushed(base, relations.filter(|it| shard.shape(*it).is_none()));
+        }
+    }
 }
 
 /// Records the recovered end of the log in the sync marker. A full disk does not prevent the start.
@@ -124,8 +146,9 @@ fn mark_recovered(shared: &Shared, checkpoint: u64) -> Result<(), StorageError> 
 
 fn open_bases(
     options: &EngineOptions,
-    bases: &BaseFiles,
+    bases: &Arc<BaseFiles>,
     state: &CheckpointState,
+    transactions: &Arc<TransactionTable>,
 ) -> Result<Opened, StorageError> {
     let empty = |_| Shard { layers: ArcSwap::default(), metadata: RwLock::default() };
     let mut opened = Opened {
@@ -133,10 +156,11 @@ fn open_bases(
         shards: (0..options.shards).map(empty).collect(),
         applied: vec![LogPosition::default(); options.shards as usize],
         oldest_snapshot: state.oldest_snapshot,
+        leftovers: Vec::new(),
     };
     bases.remove_leftovers()?;
     for (id, sequence_min) in state.expected_bases(bases.list()?) {
-        let base = bases.open(id, sequence_min)?;
+        let store = bases.open(id, sequence_min)?;
         let Some(shard) = opened.shards.get_mut(id.0 as usize) else {
             return Err(StorageError::TooFewShards {
                 path: options.dir.clone(),
@@ -144,19 +168,29 @@ fn open_bases(
                 shards: options.shards,
             });
         };
-        let state = base.state()?;
+        let manifest = match store.has_manifest()? {
+            true => Manifest::load(bases.tables(store))?,
+            false => bases.convert(&store)?,
+        };
+        let state = manifest.state;
         opened.applied[id.0 as usize] = state.applied;
         opened.oldest_snapshot = opened.oldest_snapshot.max(state.oldest);
-        *shard.metadata.get_mut() = base
+        *shard.metadata.get_mut() = manifest
+            .tables
+            .store
             .metadata()?
             .into_iter()
             .map(|(key, value)| (Bytes::from(key), Bytes::from(value)))
             .collect();
-        let layers =
-            Layers { active: Arc::default(), frozen: None, base: Some(Arc::new(base.view()?)) };
+        let base = Base::new(manifest, transactions);
+        let layers = Layers { active: Arc::default(), frozen: None, base: Some(base.view()) };
         shard.layers = ArcSwap::from_pointee(layers);
         opened.checkpointer.bases.insert(id, base);
     }
+    let of_base = |base: &Base| Vec::from_iter(base.manifest.files().map(|file| file.id()));
+    let named: HashSet<FileId> = opened.checkpointer.bases.values().flat_map(of_base).collect();
+    opened.leftovers =
+        bases.list_tables()?.into_iter().filter(|(_, id)| !named.contains(id)).collect();
     Ok(opened)
 }
 
@@ -226,10 +260,8 @@ pub(super) fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, St
                 keys.insert((id, relation, Bytes::copy_from_slice(row.key)));
             }
         }
-        if let Some(view) = &layers.base
-            && view.has_any_tag(prepared.keys().copied())?
-        {
-            guarded(|| add_stored_keys(view, id, &mut prepared))?;
+        if let Some(base) = &layers.base {
+            add_stored_keys(base, id, &mut prepared)?;
         }
     }
     for (id, (_, keys)) in prepared {
@@ -240,23 +272,25 @@ pub(super) fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, St
     Ok(found.into_values().collect())
 }
 
-/// Adds the keys that prepared transactions have written in a base.
+/// Adds the keys that prepared transactions have written in a base. It reads only the keys of the
+/// files that have their intents.
 fn add_stored_keys(
     base: &BaseView,
     id: ShardId,
     prepared: &mut BTreeMap<TransactionId, (Undone, Keys)>,
 ) -> Result<(), StorageError> {
-    for version in base.versions.range::<&[u8]>(..).map_err(StorageError::base(&base.path))? {
-        let (key, content) = version.map_err(StorageError::base(&base.path))?;
-        let tag = Content::decode(content.value()).and_then(|content| content.tag);
-        if let Some((undone, keys)) = tag.and_then(|tag| prepared.get_mut(&tag))
-            && undone.span_of(VersionKey::timestamp(key.value())).is_none()
-        {
-            keys.insert((
-                id,
-                VersionKey::relation(key.value()),
-                Bytes::copy_from_slice(VersionKey::key(key.value())),
-            ));
+    for (relation, runs) in base.relations.iter() {
+        let runs = runs.only(KeySpan::ALL, |slice| {
+            slice.file.summary().tags.keys().any(|tag| prepared.contains_key(tag))
+        });
+        let mut cursor =
+            runs.cursor(KeySpan::ALL, false, Access::Sequential).map_err(base.error())?;
+        while cursor.step().map_err(base.error())? {
+            if let Some((undone, keys)) = cursor.stamp().tag.and_then(|tag| prepared.get_mut(&tag))
+                && undone.span_of(cursor.stamp().written).is_none()
+            {
+                keys.insert((id, *relation, Bytes::copy_from_slice(cursor.key())));
+            }
         }
     }
     Ok(())

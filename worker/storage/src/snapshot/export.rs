@@ -1,21 +1,22 @@
-//! The reading side of a snapshot. It holds read transactions of the bases, so appends and
-//! checkpoints go on while it is read.
+//! The reading side of a snapshot. It holds the table files of one checkpoint, so appends,
+//! checkpoints and merges go on while it is read.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::ids::{LogPosition, ShardId};
-use redb::Range;
+use common::ids::{LogPosition, RelationId, ShardId};
+use table_files::{Access, File, FileError, KeySpan, Runs};
 
 use super::{CHUNK_BYTES, Chunk, Kind};
-use crate::base::{APPLIED, Base, BaseView, Metadata, NEWEST, OLDEST, STALE, guarded};
+use crate::base::{Manifest, Metadata, TableFiles};
 use crate::checkpoint_file::CheckpointState;
 use crate::codec::encode_body;
 use crate::engine::Engine;
 use crate::error::StorageError;
 use crate::log::LogFiles;
-use crate::version::VersionKey;
+use crate::shapes;
+use crate::version::{Content, VersionKey};
 
 /// A snapshot that is being read.
 pub struct Export {
@@ -28,21 +29,32 @@ pub struct Export {
 
 enum Part {
     Ready(Chunk),
-    Log {
-        files: Arc<LogFiles>,
-        from: LogPosition,
-        to: LogPosition,
-    },
-    Versions {
-        shard: ShardId,
-        view: Arc<BaseView>,
-        rest: Box<Range<'static, VersionKey, &'static [u8]>>,
-    },
-    Stale {
-        shard: ShardId,
-        view: Arc<BaseView>,
-        rest: Box<Range<'static, &'static [u8], ()>>,
-    },
+    Log { files: Arc<LogFiles>, from: LogPosition, to: LogPosition },
+    Versions(Versions),
+    Files(Files),
+}
+
+/// The versions of a shard that are left, and a chunk that is ready.
+struct Versions {
+    tables: TableFiles,
+    relations: VecDeque<(RelationId, Arc<Runs>)>,
+    /// The next key of the first relation.
+    next: Vec<u8>,
+    stale: Option<Chunk>,
+}
+
+/// The table files of a shard that are left.
+struct Files {
+    tables: TableFiles,
+    items: VecDeque<Item>,
+    /// How much of the first file is sent, and the first of its groups that is not verified.
+    sent: u64,
+    unverified: Option<usize>,
+}
+
+enum Item {
+    File(Arc<File>),
+    Runs(RelationId, Vec<u8>),
 }
 
 impl std::fmt::Debug for Export {
@@ -63,23 +75,23 @@ impl Export {
         let log = Part::Log { files: Arc::clone(&shared.files), from, to: state.position };
         let mut export =
             Self { parts: VecDeque::from([Part::Ready(begin), log]), metadata: Vec::new(), crc: 0 };
-        for base in checkpointer.bases.values() {
-            export.add_base(base)?;
-        }
+        let bases = checkpointer.bases.values().map(|base| &base.manifest);
+        let metadata = bases.clone().map(|base| base.tables.store.metadata());
+        let metadata: Vec<Metadata> = metadata.collect::<Result<_, _>>()?;
+        let as_files = metadata.iter().flatten().any(|(key, _)| shapes::relation_of(key).is_some());
+        bases.zip(metadata).for_each(|(base, metadata)| export.add_base(base, metadata, as_files));
         export.parts.push_back(Part::Ready(Chunk::new(Kind::End, ShardId(0))));
         Ok(export)
     }
 
-    fn add_base(&mut self, base: &Base) -> Result<(), StorageError> {
-        let (shard, state, view) = (base.shard, base.state()?, Arc::new(base.view()?));
+    fn add_base(&mut self, base: &Manifest, metadata: Metadata, as_files: bool) {
+        let (tables, shard) = (base.tables.clone(), base.tables.store.shard);
         let mut numbers = Chunk::new(Kind::State, shard);
-        for (name, value) in
-            [(APPLIED, state.applied.0), (NEWEST, state.newest.0), (OLDEST, state.oldest.0)]
-        {
+        for (name, value) in base.state.named() {
             numbers.push(name.as_bytes(), &value.to_be_bytes());
         }
         self.parts.push_back(Part::Ready(numbers));
-        let (metadata, mut chunk) = (base.metadata()?, Chunk::new(Kind::Metadata, shard));
+        let mut chunk = Chunk::new(Kind::Metadata, shard);
         for (key, value) in &metadata {
             chunk.push(key, value);
             if chunk.is_full() {
@@ -93,16 +105,18 @@ impl Export {
         if shard == ShardId(0) {
             self.metadata = metadata;
         }
-        let rest = Box::new(guarded(|| {
-            view.versions.range::<&[u8]>(..).map_err(StorageError::base(&view.path))
-        })?);
-        self.parts.push_back(Part::Versions { shard, view: Arc::clone(&view), rest });
-        self.parts.push_back(Part::Stale {
-            shard,
-            view,
-            rest: Box::new(base.read(STALE, |table| table.range::<&[u8]>(..))?),
+        let relations = base.relations.iter().map(|(relation, runs)| (*relation, Arc::clone(runs)));
+        self.parts.push_back(if as_files {
+            let items = relations.flat_map(|(relation, runs)| items_of(relation, &runs)).collect();
+            Part::Files(Files { tables, items, sent: 0, unverified: Some(0) })
+        } else {
+            Part::Versions(Versions {
+                tables,
+                relations: relations.collect(),
+                next: Vec::new(),
+                stale: None,
+            })
         });
-        Ok(())
     }
 
     /// A value of the metadata of shard 0, as the snapshot has it.
@@ -113,7 +127,7 @@ impl Export {
     /// The next chunk; `None` after the last.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, StorageError> {
         let Some(part) = self.parts.front_mut() else { return Ok(None) };
-        let (chunk, has_more) = guarded(|| part.read())?;
+        let (chunk, has_more) = part.read()?;
         if !has_more {
             self.parts.pop_front();
         }
@@ -137,33 +151,94 @@ impl Part {
                 }
                 Ok((chunk, from < to))
             }
-            Self::Versions { shard, view, rest } => {
-                fill(Chunk::new(Kind::Versions, *shard), |chunk| {
-                    let next = rest.next().transpose().map_err(StorageError::base(&view.path))?;
-                    Ok(next
-                        .map(|(position, content)| chunk.push(position.value(), content.value())))
-                })
-            }
-            Self::Stale { shard, view, rest } => fill(Chunk::new(Kind::Stale, *shard), |chunk| {
-                Ok(rest
-                    .next()
-                    .transpose()
-                    .map_err(StorageError::base(&view.path))?
-                    .map(|(key, _)| chunk.push(key.value(), &[])))
-            }),
+            Self::Versions(versions) => versions.read().map_err(|it| versions.tables.error(it)),
+            Self::Files(files) => files.read().map_err(|it| files.tables.error(it)),
         }
     }
 }
 
-/// Adds pairs until the chunk is full or `add` has none left.
-fn fill(
-    mut chunk: Chunk,
-    mut add: impl FnMut(&mut Chunk) -> Result<Option<()>, StorageError>,
-) -> Result<(Chunk, bool), StorageError> {
-    while !chunk.is_full() {
-        if add(&mut chunk)?.is_none() {
-            return Ok((chunk, false));
+fn items_of(relation: RelationId, runs: &Runs) -> impl Iterator<Item = Item> + use<> {
+    let files = runs.slices(KeySpan::ALL).map(|slice| (slice.file.id().0, Arc::clone(&slice.file)));
+    let files: BTreeMap<_, _> = files.collect();
+    files.into_values().map(Item::File).chain([Item::Runs(relation, runs.encode())])
+}
+
+impl Files {
+    fn read(&mut self) -> Result<(Chunk, bool), FileError> {
+        let mut chunk = Chunk::new(Kind::Files, self.tables.store.shard);
+        while let Some(item) = self.items.front().filter(|_| !chunk.is_full()) {
+            match item {
+                Item::Runs(relation, runs) => chunk.push(&relation.0.to_be_bytes(), runs),
+                Item::File(file) => {
+                    let end = file.bytes().min(self.sent + CHUNK_BYTES as u64);
+                    // The receiver takes a file at its end, by when all of it is verified.
+                    let mut budget =
+                        if end == file.bytes() { u64::MAX } else { CHUNK_BYTES as u64 };
+                    let verify = |group| file.verify_from(group, &mut budget);
+                    self.unverified = self.unverified.map(verify).transpose()?.flatten();
+                    chunk.push(&file.id().0.to_be_bytes(), &file.stored(self.sent..end)?);
+                    self.sent = end;
+                    if end < file.bytes() {
+                        continue;
+                    }
+                    chunk.push(&file.id().0.to_be_bytes(), &[]);
+                    (self.sent, self.unverified) = (0, Some(0));
+                }
+            }
+            self.items.pop_front();
+        }
+        Ok((chunk, !self.items.is_empty()))
+    }
+}
+
+impl Versions {
+    fn read(&mut self) -> Result<(Chunk, bool), FileError> {
+        if let Some(stale) = self.stale.take() {
+            return Ok((stale, !self.relations.is_empty()));
+        }
+        let shard = self.tables.store.shard;
+        let mut chunks = [Kind::Versions, Kind::Stale].map(|kind| Chunk::new(kind, shard));
+        while let Some((relation, runs)) = self.relations.front().filter(|_| !chunks[0].is_full()) {
+            match add_versions(*relation, runs, &self.next, &mut chunks)? {
+                Some(next) => self.next = next,
+                None => (_, self.next) = (self.relations.pop_front(), Vec::new()),
+            }
+        }
+        let [versions, stale] = chunks;
+        self.stale = Some(stale);
+        Ok((versions, true))
+    }
+}
+
+/// Adds all versions of the keys from `lo` on. Returns the next key once the first chunk is full.
+fn add_versions(
+    relation: RelationId,
+    runs: &Runs,
+    lo: &[u8],
+    [versions, stale]: &mut [Chunk; 2],
+) -> Result<Option<Vec<u8>>, FileError> {
+    let mut cursor = runs.cursor(KeySpan { lo, hi: None }, false, Access::Sequential)?;
+    // The last key, and its newest timestamp until it is noted as stale.
+    let (mut last, mut unnoted, mut content) = (None::<Vec<u8>>, None, Vec::new());
+    while cursor.step()? {
+        let is_older = last.as_deref() == Some(cursor.key());
+        if !is_older {
+            if versions.is_full() {
+                return Ok(Some(cursor.key().to_vec()));
+            }
+            cursor.key().clone_into(last.get_or_insert_default());
+            unnoted = Some(cursor.stamp().written);
+        }
+        let table_files::Version { key, stamp, value } = cursor.version()?;
+        content.clear();
+        Content { tag: stamp.tag, value }.encode(&mut content);
+        versions.push(&VersionKey::encode(relation, key, stamp.written), &content);
+        if let Some(newest) =
+            unnoted.take_if(|_| is_older || stamp.tag.is_some() || value.is_none())
+        {
+            stale
+                .push(&[&newest.0.to_be_bytes()[..], &relation.0.to_be_bytes(), key].concat(), &[]);
         }
     }
-    Ok((chunk, true))
+    Ok(None)
 }

@@ -6,13 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::ids::{LogPosition, ShardId};
-use redb::{ReadableTable, WriteTransaction};
+use common::ids::{LogPosition, RelationId, ShardId};
+use table_files::FileId;
 
 use super::{Kind, Pairs, decode};
-use crate::base::{
-    APPLIED, Base, BaseFiles, METADATA, NEWEST, OLDEST, Run, STALE, TAGGED, VERSIONS,
-};
+use crate::base::{BaseFiles, BaseState, Loader};
 use crate::checkpoint_file::CheckpointState;
 use crate::codec::{decode_body, encode_frame};
 use crate::directory::{self, Format, Identity};
@@ -20,7 +18,6 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::StorageError;
 use crate::log::segment_name;
 use crate::sync_marker::{Mark, SyncMarker};
-use crate::version::Content;
 
 /// A directory that is being written from a snapshot.
 #[derive(Debug)]
@@ -28,8 +25,12 @@ pub struct Import {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     identity: Identity,
-    files: BaseFiles,
-    bases: BTreeMap<ShardId, Base>,
+    files: Arc<BaseFiles>,
+    /// The sequence number of each base that is complete.
+    bases: BTreeMap<ShardId, u64>,
+    loading: Option<(ShardId, Loader)>,
+    /// What has come of the next table file.
+    file: Vec<u8>,
     state: CheckpointState,
     /// The log's only segment, its first position and its end.
     segment: Arc<dyn DiskFile>,
@@ -58,7 +59,7 @@ impl Import {
         let name = path.join(directory::LOG).join(segment_name(log_start.0));
         let segment = disk.create(&name).map_err(StorageError::io("create", &name))?;
         let identity = Identity::new(path, LogPosition(0));
-        let files = BaseFiles::offline(Arc::clone(&disk), path, identity.id);
+        let files = Arc::new(BaseFiles::offline(Arc::clone(&disk), path, identity.id));
         let (directory, bases) = (path.to_path_buf(), BTreeMap::new());
         Ok(Self {
             disk,
@@ -66,6 +67,8 @@ impl Import {
             identity,
             files,
             bases,
+            loading: None,
+            file: Vec::new(),
             state,
             segment,
             log_start,
@@ -84,16 +87,52 @@ impl Import {
             Kind::Begin => Err(malformed(&self.directory)),
             Kind::Log => self.add_frames(&pairs),
             Kind::End => self.finish(),
-            Kind::State | Kind::Metadata | Kind::Versions | Kind::Stale => {
-                if kind == Kind::State {
-                    self.bases.insert(shard, self.files.write(shard, None, Base::initialize)?);
-                }
-                let base = self.bases.get(&shard).ok_or_else(|| malformed(&self.directory))?;
-                let transaction = base.begin()?;
-                add_pairs(base, &transaction, kind, &pairs)?;
-                base.commit(transaction)
+            Kind::State => self.begin_base(shard, &pairs),
+            Kind::Stale => Ok(()),
+            Kind::Metadata | Kind::Versions | Kind::Files => {
+                pairs.iter().try_for_each(|(key, value)| self.add_pair((kind, shard), key, value))
             }
         }
+    }
+
+    fn begin_base(&mut self, shard: ShardId, pairs: &Pairs) -> Result<(), StorageError> {
+        self.finish_base()?;
+        let mut state = BaseState::default();
+        for (name, value) in pairs {
+            state.set(name, number(value).ok_or_else(|| malformed(&self.directory))?);
+        }
+        self.loading = Some((shard, Loader::new(self.files.create(shard)?.tables, state)));
+        Ok(())
+    }
+
+    fn add_pair(
+        &mut self,
+        (kind, shard): (Kind, ShardId),
+        key: &Bytes,
+        value: &Bytes,
+    ) -> Result<(), StorageError> {
+        let loading = self.loading.as_mut().filter(|(loading, _)| *loading == shard);
+        let (_, loader) = loading.ok_or_else(|| malformed(&self.directory))?;
+        match (kind, key[..].try_into(), key[..].try_into()) {
+            (Kind::Metadata, ..) => loader.add_metadata(key.clone(), value.clone()),
+            (Kind::Versions, ..) => loader.add_version(key, value)?,
+            (_, Ok(id), _) if value.is_empty() => {
+                loader.add_file(FileId(u128::from_be_bytes(id)), std::mem::take(&mut self.file))?;
+            }
+            (_, Ok(_), _) => self.file.extend_from_slice(value),
+            (_, _, Ok(relation)) => {
+                loader.add_runs(RelationId(u32::from_be_bytes(relation)), value)?
+            }
+            _ => return Err(malformed(&self.directory)),
+        }
+        Ok(())
+    }
+
+    fn finish_base(&mut self) -> Result<(), StorageError> {
+        if let Some((shard, loader)) = self.loading.take() {
+            self.bases.insert(shard, loader.finish()?.tables.store.sequence()?);
+        }
+        Ok(())
     }
 
     /// Whether the last chunk has come: the directory is durable, and can be opened once this is
@@ -117,17 +156,14 @@ impl Import {
     }
 
     fn finish(&mut self) -> Result<(), StorageError> {
+        self.finish_base()?;
         let (disk, path) = (&*self.disk, &self.directory);
         if self.log_end != self.state.position {
             return Err(malformed(path));
         }
         self.segment.sync_data().map_err(StorageError::io("sync", path))?;
         directory::sync(disk, &path.join(directory::LOG))?;
-        let bases = self
-            .bases
-            .iter()
-            .map(|(shard, base)| Ok((*shard, base.sequence()?)))
-            .collect::<Result<_, StorageError>>()?;
+        let bases = std::mem::take(&mut self.bases);
         self.files.sync()?;
         let (directory, first) = (self.identity.id, self.log_start.0);
         SyncMarker::create(
@@ -148,60 +184,6 @@ impl Import {
         self.is_complete = true;
         Ok(())
     }
-}
-
-fn add_pairs(
-    base: &Base,
-    transaction: &WriteTransaction,
-    kind: Kind,
-    pairs: &Pairs,
-) -> Result<(), StorageError> {
-    let path = &*base.path;
-    match kind {
-        Kind::State => pairs.iter().try_for_each(|(name, value)| {
-            let name = [APPLIED, NEWEST, OLDEST].into_iter().find(|known| known.as_bytes() == name);
-            let (name, value) = name.zip(number(value)).ok_or_else(|| malformed(path))?;
-            base.update(transaction, name, |_| value)
-        }),
-        Kind::Metadata => {
-            let mut table = transaction.open_table(METADATA).map_err(StorageError::base(path))?;
-            pairs.iter().try_for_each(|(key, value)| {
-                table.insert(&key[..], &value[..]).map(drop).map_err(StorageError::base(path))
-            })
-        }
-        Kind::Stale => {
-            let mut table = transaction.open_table(STALE).map_err(StorageError::base(path))?;
-            pairs.iter().try_for_each(|(key, _)| {
-                table.insert(&key[..], ()).map(drop).map_err(StorageError::base(path))
-            })
-        }
-        Kind::Versions => add_versions(path, transaction, pairs),
-        Kind::Begin | Kind::Log | Kind::End => Err(malformed(path)),
-    }
-}
-
-fn add_versions(
-    path: &Path,
-    transaction: &WriteTransaction,
-    pairs: &Pairs,
-) -> Result<(), StorageError> {
-    let (mut run, mut tags) = (Run::default(), BTreeMap::<u64, u64>::new());
-    for (position, content) in pairs {
-        let content = Content::decode(content).ok_or_else(|| malformed(path))?;
-        if let Some(tag) = content.tag {
-            *tags.entry(tag.0).or_default() += 1;
-        }
-        run.push(position, content);
-    }
-    run.write(&mut transaction.open_table(VERSIONS).map_err(StorageError::base(path))?)
-        .map_err(StorageError::base(path))?;
-    let mut tagged = transaction.open_table(TAGGED).map_err(StorageError::base(path))?;
-    for (id, count) in tags {
-        let before =
-            tagged.get(id).map_err(StorageError::base(path))?.map_or(0, |count| count.value());
-        tagged.insert(id, before + count).map_err(StorageError::base(path))?;
-    }
-    Ok(())
 }
 
 fn number(bytes: &[u8]) -> Option<u64> {

@@ -1,10 +1,15 @@
 //! What has changed in a range since a snapshot: any version will do, seen or not.
 
+use std::sync::Arc;
+
 use common::ids::{Timestamp, TransactionId};
+use table_files::{Access, FileSummary};
 
 use super::merge::Merge;
 use super::{Layers, Outcome, ScanRange, TransactionTable, Undone};
+use crate::base::BaseView;
 use crate::error::StorageError;
+use crate::memtable::Dropped;
 
 struct Judge<'a> {
     transactions: &'a TransactionTable,
@@ -32,6 +37,37 @@ impl Judge<'_> {
             Outcome::Committed(_) | Outcome::Prepared(_) => undone.span_of(written).is_none(),
         }
     }
+
+    /// Whether a file may have a change. No span of undone writes has the first timestamp.
+    fn may_be_in(&mut self, file: &FileSummary) -> bool {
+        file.newest > self.since
+            || file.tags.keys().any(|tag| self.is_change(Timestamp::MIN, Some(*tag)))
+    }
+
+    /// It reads only the keys and stamps of the files that may have a change.
+    fn is_in_base(
+        &mut self,
+        base: &BaseView,
+        range: ScanRange<'_>,
+        drops: &[Arc<Vec<Dropped>>],
+    ) -> Result<bool, StorageError> {
+        let Some(runs) = base.runs(range.relation).filter(|_| !range.is_empty()) else {
+            return Ok(false);
+        };
+        if !runs.slices(range.keys()).any(|slice| self.may_be_in(slice.file.summary())) {
+            return Ok(false);
+        }
+        let runs = runs.only(range.keys(), |slice| self.may_be_in(slice.file.summary()));
+        let runs =
+            drops.iter().flat_map(|it| it.iter()).fold(runs, |runs, it| runs.without(it.keys()));
+        let mut cursor = runs.cursor(range.keys(), false, Access::Random).map_err(base.error())?;
+        while cursor.step().map_err(base.error())? {
+            if self.is_change(cursor.stamp().written, cursor.stamp().tag) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
 }
 
 /// See [`super::View::has_changed`].
@@ -44,10 +80,7 @@ pub(super) fn has_changed(
 ) -> Result<bool, StorageError> {
     let mut judge = Judge { transactions, since, own, last: None };
     let range = ScanRange { reverse: false, ..range };
-    let mut merge = match &layers.base {
-        Some(base) if base.last_commit(transactions)? > since => Merge::of(layers, range)?,
-        _ => Merge::of_memory(layers, range)?,
-    };
+    let mut merge = Merge::of_memory(layers, range)?;
     while merge.next_key()? {
         let change = merge.find(Timestamp::MAX, |version| {
             judge.is_change(version.written, version.content.tag).then_some(())
@@ -56,5 +89,9 @@ pub(super) fn has_changed(
             return Ok(true);
         }
     }
-    Ok(false)
+    let Some(base) = &layers.base else { return Ok(false) };
+    // What the memtables have dropped is no change.
+    let drops =
+        layers.memtables().filter_map(|it| it.read(range.relation, |own| own.hidden.clone())?);
+    judge.is_in_base(base, range, &drops.collect::<Vec<_>>())
 }

@@ -4,35 +4,34 @@
 //!
 //! A scan goes from key range to key range. For each it takes the cached block, or makes one of
 //! the next rows ([`crate::EngineOptions::column_block_rows`]). It reads rows instead where the
-//! reader's snapshot is older than the block, where the base has undecided or aborted versions,
+//! reader's snapshot is older than the block, where the base has undecided versions,
 //! where a memtable decides a key with a version that is not newer than the block (rows copied with
 //! their old timestamps), where more than [`OVERLAY_ROWS_MAX`] rows or [`BLOCK_BYTES`] of memtables
 //! are in the block, while a flush is under way, and where a reader must wait. A short scan does
 //! not make blocks: it may never be repeated.
 
-use std::ops::{Bound, ControlFlow};
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, BinaryArray, BinaryBuilder};
+use arrow::array::ArrayRef;
 use arrow::compute::interleave;
 use common::ids::{OwnWrites, RelationId, Timestamp};
 use common::row::RowError;
-use redb::AccessGuard;
 
+use super::column_block::read;
 use super::merge::Merge;
 use super::scan;
-use super::{Layers, Reader, ScanEnd, ScanRange, View, Visibility};
-use crate::base::{self, BaseView};
+use super::{Layers, Reader, ScanEnd, ScanRange, View};
+use crate::base::BaseView;
 use crate::column_cache::{Contents, Found};
 use crate::columns::{RowColumns, RowLayout};
 use crate::error::StorageError;
-use crate::transactions::TransactionTable;
 use crate::tree::Version;
-use crate::version::{VersionKey, successor};
+use crate::version::successor;
 
 /// Stored bytes of a block, roughly.
-const BLOCK_BYTES: usize = 4 << 20;
+pub(super) const BLOCK_BYTES: usize = 4 << 20;
 /// A block with less than this part of the rows of a full one is made again each time.
 const KEPT_PART_MIN: usize = 32;
 /// Rows of memtables that are merged into a block.
@@ -81,17 +80,17 @@ impl Progress {
 
 /// The end of a block.
 #[derive(Clone, PartialEq, Debug)]
-enum Until {
+pub(super) enum Until {
     Key(Box<[u8]>),
     End,
 }
 
 impl Until {
-    fn of(hi: Option<&[u8]>) -> Self {
+    pub(super) fn of(hi: Option<&[u8]>) -> Self {
         hi.map_or(Self::End, |hi| Self::Key(Box::from(hi)))
     }
 
-    fn key(&self) -> Option<&[u8]> {
+    pub(super) fn key(&self) -> Option<&[u8]> {
         match self {
             Self::Key(key) => Some(key),
             Self::End => None,
@@ -429,117 +428,8 @@ impl<'a> Overlay<'a> {
     }
 }
 
-/// What was read of the base.
-struct Read {
-    contents: Contents,
-    /// The wanted columns.
-    columns: Vec<ArrayRef>,
-    /// Where it ended before its time.
-    end: Option<Until>,
-    /// It did not end at a version that is not committed.
-    is_clean: bool,
-}
-
-/// A key's newest version and its timestamp, held while the next key is looked for.
-type Held = (AccessGuard<'static, VersionKey>, AccessGuard<'static, &'static [u8]>, Timestamp);
-
-/// Reads the newest rows of the base, so many, or up to the first key with a version that is not
-/// committed.
-fn read(
-    base: &BaseView,
-    transactions: &TransactionTable,
-    range: ScanRange<'_>,
-    rows_max: usize,
-    layout: &RowLayout,
-) -> Result<Read, StorageError> {
-    let ScanRange { relation, lo, hi, .. } = range;
-    // Sees all that is committed.
-    let mut judge = Reader::new(transactions, Timestamp::MAX, None);
-    let (lower, upper) = base::bounds(relation, lo, hi);
-    let bounds = (Bound::Included(&*lower), upper.as_ref().map(|upper| &**upper));
-    let mut versions =
-        base.versions.range::<&[u8]>(bounds).map_err(StorageError::base(&base.path))?;
-    let mut reading = Reading {
-        base,
-        rows: RowColumns::new(layout),
-        keys: BinaryBuilder::new(),
-        count: 0,
-        bytes: 0,
-        newest: Timestamp::MIN,
-    };
-    let mut pending: Option<Held> = None;
-    let (mut end, mut is_clean) = (None, true);
-    while let Some((encoded, content)) =
-        versions.next().transpose().map_err(StorageError::base(&base.path))?
-    {
-        let key = VersionKey::key(encoded.value());
-        let is_older =
-            pending.as_ref().is_some_and(|(pending, ..)| VersionKey::key(pending.value()) == key);
-        let tag = base.content(content.value())?.tag;
-        let Visibility::Visible(version) = judge.judge(VersionKey::timestamp(encoded.value()), tag)
-        else {
-            end = Some(Until::Key(Box::from(key)));
-            is_clean = false;
-            if is_older {
-                pending = None;
-            }
-            break;
-        };
-        if is_older {
-            continue;
-        }
-        if let Some(before) = pending.take() {
-            reading.take(&before)?;
-            if reading.count >= rows_max || reading.bytes >= BLOCK_BYTES && rows_max < usize::MAX {
-                end = Some(Until::Key(Box::from(key)));
-                break;
-            }
-        }
-        pending = Some((encoded, content, version));
-    }
-    if let Some(last) = pending {
-        reading.take(&last)?;
-    }
-    let (columns, _) = reading.rows.finish().map_err(|error| corrupt(base, &error))?;
-    let columns = columns.into_iter().map(shrunk).collect();
-    let mut keys: BinaryArray = reading.keys.finish();
-    keys.shrink_to_fit();
-    Ok(Read { contents: Contents::new(keys, reading.newest), columns, end, is_clean })
-}
-
-fn shrunk(mut values: ArrayRef) -> ArrayRef {
-    values.shrink_to_fit();
-    values
-}
-
-/// A block of the base while it is read.
-struct Reading<'a> {
-    base: &'a BaseView,
-    rows: RowColumns,
-    keys: BinaryBuilder,
-    count: usize,
-    bytes: usize,
-    newest: Timestamp,
-}
-
-impl Reading<'_> {
-    /// Takes the newest version of a key.
-    fn take(&mut self, (encoded, content, version): &Held) -> Result<(), StorageError> {
-        let (encoded, content) = (encoded.value(), self.base.content(content.value())?);
-        let (key, version) = (VersionKey::key(encoded), *version);
-        self.newest = self.newest.max(version);
-        if let Some(value) = content.value {
-            self.rows.append(key, version, value).map_err(|error| corrupt(self.base, &error))?;
-            self.keys.append_value(key);
-            self.count += 1;
-            self.bytes += value.len();
-        }
-        Ok(())
-    }
-}
-
-fn corrupt(base: &BaseView, error: &RowError) -> StorageError {
-    StorageError::malformed(&base.path, error.to_string())
+pub(super) fn corrupt(base: &BaseView, error: &RowError) -> StorageError {
+    StorageError::malformed(&base.tables.store.path, error.to_string())
 }
 
 fn malformed(layers: &Layers, error: &RowError) -> StorageError {

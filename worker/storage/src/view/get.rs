@@ -3,33 +3,15 @@
 //! Nearly always a newer layer's version is newer. When an older layer may have a newer one (rows
 //! copied with their old timestamps), its newest timestamp shows that, and it is asked too.
 
-use std::ops::Bound;
-
 use bytes::Bytes;
 use common::ids::{RelationId, Timestamp};
-use redb::ReadableTable;
+use table_files::{Runs, Stamp};
 
 use super::{Layers, ReadOutcome, Reader, Visibility};
-use crate::base::{BaseView, guarded};
+use crate::base::BaseView;
 use crate::error::StorageError;
 use crate::tree::{Fence, Leaf, Position, Seek, Tree, Version};
-use crate::version::{KeyBuffer, VersionKey, compare_keys};
-
-/// Between which keys the base has nothing, as the last search has found: who looks for many keys
-/// in their order, at one view and snapshot, finds most of those that are missing without a search.
-#[derive(Debug, Default)]
-pub struct Gap {
-    /// Relation and key that were looked for, and those of the next version; `None`: there is none.
-    ends: Option<(KeyBuffer, Option<KeyBuffer>)>,
-}
-
-impl Gap {
-    fn has(&self, position: &[u8]) -> bool {
-        self.ends.as_ref().is_some_and(|(from, to)| {
-            **from <= *position && to.as_ref().is_none_or(|to| *position < **to)
-        })
-    }
-}
+use crate::version::compare_keys;
 
 /// The deciding version of a key in one layer.
 pub(super) struct Found {
@@ -40,12 +22,21 @@ pub(super) struct Found {
 impl Found {
     #[inline]
     fn new(Version { written, content, .. }: Version<'_>, reader: &mut Reader<'_>) -> Option<Self> {
-        let outcome = match (reader.judge(written, content.tag), content.value) {
-            (Visibility::Skip, _) => return None,
-            (Visibility::Undecided(transaction), _) => ReadOutcome::Undecided(transaction),
-            (Visibility::Visible(_), None) => ReadOutcome::Missing,
-            (Visibility::Visible(version), Some(value)) => {
-                ReadOutcome::Row { version, value: Bytes::copy_from_slice(value) }
+        let visibility = reader.judge(written, content.tag);
+        Self::of(written, visibility, || content.value.map(Bytes::copy_from_slice))
+    }
+
+    #[inline]
+    fn of(
+        written: Timestamp,
+        visibility: Visibility,
+        value: impl FnOnce() -> Option<Bytes>,
+    ) -> Option<Self> {
+        let outcome = match visibility {
+            Visibility::Skip => return None,
+            Visibility::Undecided(transaction) => ReadOutcome::Undecided(transaction),
+            Visibility::Visible(version) => {
+                value().map_or(ReadOutcome::Missing, |value| ReadOutcome::Row { version, value })
             }
         };
         Some(Self { written, outcome })
@@ -60,15 +51,14 @@ impl Found {
     }
 }
 
-/// See [`super::View::get_in_order`].
+/// See [`super::View::get`].
 pub(super) fn get(
     layers: &Layers,
     relation: RelationId,
     key: &[u8],
     reader: &mut Reader<'_>,
-    gap: Option<&mut Gap>,
 ) -> Result<ReadOutcome, StorageError> {
-    let found = find(layers, relation, key, reader, gap)?;
+    let found = find(layers, relation, key, reader)?;
     Ok(found.map_or(ReadOutcome::Missing, |found| found.outcome))
 }
 
@@ -78,7 +68,6 @@ pub(super) fn find(
     relation: RelationId,
     key: &[u8],
     reader: &mut Reader<'_>,
-    gap: Option<&mut Gap>,
 ) -> Result<Option<Found>, StorageError> {
     let (mut found, mut is_hidden) = (None::<Found>, false);
     for memtable in layers.memtables() {
@@ -96,9 +85,9 @@ pub(super) fn find(
         });
     }
     if let Some(base) = layers.base.as_ref().filter(|_| !is_hidden)
-        && found.as_ref().is_none_or(|found| found.written <= base.newest)
+        && found.as_ref().is_none_or(|found| found.written <= base.state.newest)
     {
-        Found::keep_newer(&mut found, in_base(base, relation, key, reader, gap)?);
+        Found::keep_newer(&mut found, in_base(base, relation, key, reader)?);
     }
     Ok(found)
 }
@@ -138,57 +127,44 @@ fn in_base(
     relation: RelationId,
     key: &[u8],
     reader: &mut Reader<'_>,
-    gap: Option<&mut Gap>,
 ) -> Result<Option<Found>, StorageError> {
     let seek = Seek::At(Position { key, at: reader.from });
     let resident =
         base.resident(relation, seek, |leaf, rank| in_leaf(leaf, rank, key, reader).ok());
-    let resident = resident.unwrap_or_else(|| {
-        let leaf = base.load(relation, seek)?;
-        in_leaf(&leaf, leaf.rank(seek)?, key, reader).ok()
-    });
-    resident.map_or_else(
-        || guarded(|| in_file(base, relation, key, reader, gap.unwrap_or(&mut Gap::default()))),
-        Ok,
-    )
+    match (resident, base.runs(relation)) {
+        (Some(Some(found)), _) => Ok(found),
+        (_, None) => Ok(None),
+        (Some(None), Some(runs)) => in_files(base, runs, key, reader),
+        (None, Some(runs)) => {
+            if !runs.may_have_key(key).map_err(base.error())? {
+                return Ok(None);
+            }
+            let leaf = base.load(relation, seek);
+            let found = leaf.and_then(|leaf| in_leaf(&leaf, leaf.rank(seek)?, key, reader).ok());
+            found.map_or_else(|| in_files(base, runs, key, reader), Ok)
+        }
+    }
 }
 
 #[inline(never)]
-fn in_file(
+fn in_files(
     base: &BaseView,
-    relation: RelationId,
+    runs: &Runs,
     key: &[u8],
     reader: &mut Reader<'_>,
-    gap: &mut Gap,
 ) -> Result<Option<Found>, StorageError> {
-    let position = VersionKey::encode(relation, key, reader.from);
-    if gap.has(VersionKey::without_timestamp(&position)) {
-        return Ok(None);
-    }
-    let mut is_first = true;
-    let mut cursor = base
-        .versions
-        .lower_bound(Bound::Included(&*position))
-        .map_err(StorageError::base(&base.path))?;
-    while let Some((encoded, content)) = cursor.next().map_err(StorageError::base(&base.path))? {
-        let encoded = encoded.value();
-        if VersionKey::relation(encoded) != relation || VersionKey::key(encoded) != key {
-            if is_first {
-                let buffer = |position: &[u8]| {
-                    KeyBuffer::from_slice(VersionKey::without_timestamp(position))
-                };
-                gap.ends = Some((buffer(&position), Some(buffer(encoded))));
-            }
-            return Ok(None);
+    // A transaction may be decided at any moment, so each version is judged only once.
+    let (from, mut deciding) = (reader.from, Visibility::Skip);
+    let counts = |Stamp { written, tag }| match reader.judge(written, tag) {
+        Visibility::Skip => false,
+        visibility => {
+            deciding = visibility;
+            true
         }
-        is_first = false;
-        let found = Found::new(base.version(encoded, content.value())?, reader);
-        if found.is_some() {
-            return Ok(found);
-        }
-    }
-    if is_first {
-        gap.ends = Some((KeyBuffer::from_slice(VersionKey::without_timestamp(&position)), None));
-    }
-    Ok(None)
+    };
+    let found =
+        runs.find(key, from, counts, |it| (it.stamp.written, it.value.map(Bytes::copy_from_slice)));
+    Ok(found
+        .map_err(base.error())?
+        .and_then(|(written, value)| Found::of(written, deciding, || value)))
 }

@@ -57,6 +57,7 @@ impl<'a> Merge<'a> {
                 .resident(range.relation, range.start(), |leaf, rank| first_in(&range, leaf, rank));
             let first = match resident {
                 Some(first) => first,
+                None if !view.may_have(range.relation, range.keys()) => None,
                 None => Some(source.find(&range, range.start())?),
             };
             if let Some(first) = first {

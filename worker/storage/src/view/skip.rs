@@ -45,7 +45,7 @@ pub(super) fn skip(
         reader,
         skipped: Skipped { position: start.to_vec(), keys: 0, jumps: 0 },
         // Other views may have an earlier base, with rows that only older snapshots see.
-        since: layers.base.as_ref().map_or(Timestamp::MIN, |base| base.oldest),
+        since: layers.base.as_ref().map_or(Timestamp::MIN, |base| base.state.oldest),
         last: None,
     };
     let (mut jumped_to, mut jumped_since) = (start.to_vec(), run.since);

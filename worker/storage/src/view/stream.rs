@@ -10,7 +10,7 @@ use crate::base::BaseView;
 use crate::error::StorageError;
 use crate::memtable::Memtable;
 use crate::tree::{Fence, LEAF_BYTES, Leaf, Position, Seek, Version};
-use crate::version::{KeyBuffer, compare_keys};
+use crate::version::{KeyBuffer, compare_keys, successor};
 
 /// A scan makes so many leaves resident at most, so that a long one does not evict all others.
 const LOADS_MAX: u32 = 8;
@@ -63,6 +63,23 @@ impl Source<'_> {
         };
         let rank = leaf.rank(seek).expect("the leaf was found or read for this place");
         Ok((leaf, rank))
+    }
+
+    /// The leaf that goes on where another one ends. One of a base that ends within a key has its
+    /// versions as the files do, while a resident leaf may have moved an intent before that fence.
+    fn find_next(
+        &mut self,
+        range: &ScanRange<'_>,
+        fence: Position<'_>,
+    ) -> Result<(Arc<Leaf>, usize), StorageError> {
+        match self {
+            Self::Base { view, .. } if fence != Position::of(fence.key) => {
+                let end = successor(fence.key);
+                let rest = (fence, Some(Position::of(&end)));
+                Ok((Arc::new(view.read_leaf(range.relation, rest, false, LEAF_BYTES)?), 0))
+            }
+            Self::Base { .. } | Self::Memory(_) => self.find(range, Seek::At(fence)),
+        }
     }
 }
 
@@ -122,7 +139,7 @@ impl<'a> Stream<'a> {
             let Some(next) = self.leaf.hi.as_ref().filter(|hi| range.ends_after(&hi.key)) else {
                 return Ok(());
             };
-            (self.leaf, self.index) = self.source.find(range, Seek::At(next.position()))?;
+            (self.leaf, self.index) = self.source.find_next(range, next.position())?;
         }
         self.is_valid = range.ends_after(self.leaf.versions.key(self.index));
         Ok(())

@@ -153,7 +153,12 @@ fn check_tree(steps: &[Step]) {
 
 fn check_engine(steps: &[Step], base_cache_bytes: usize) {
     let dir = tempfile::tempdir().unwrap();
-    let options = EngineOptions { shards: 1, base_cache_bytes, ..EngineOptions::new(dir.path()) };
+    let options = EngineOptions {
+        shards: 1,
+        base_cache_bytes,
+        file_bytes: 1_000,
+        ..EngineOptions::new(dir.path())
+    };
     let (engine, mut model, mut earlier) =
         (Engine::open(options).unwrap(), Model::new(), Vec::new());
     for step in steps {
@@ -227,6 +232,7 @@ fn readers_beside_a_writer_see_their_snapshots() {
         shards: 1,
         base_cache_bytes: 32 << 10,
         memtable_bytes_max: 4 << 10,
+        file_bytes: 1_000,
         ..EngineOptions::new(dir.path())
     };
     let (engine, committed) = (Engine::open(options).unwrap(), AtomicU64::new(0));

@@ -23,7 +23,8 @@ pub struct History {
 
 impl View {
     /// Calls `visit` for each key of the range that has versions written at or after `since`, in
-    /// the order of keys. Answers whether it has seen all.
+    /// the order of keys. Versions that no snapshot needs may be missing. Answers whether it has
+    /// seen all.
     pub fn histories(
         &self,
         range: ScanRange<'_>,
@@ -31,6 +32,7 @@ impl View {
         visit: &mut dyn FnMut(History) -> ControlFlow<()>,
     ) -> Result<bool, StorageError> {
         let mut merge = Merge::of(&self.layers, ScanRange { reverse: false, ..range })?;
+        let oldest = self.layers.base.as_ref().map_or(Timestamp::MIN, |base| base.state.oldest);
         let mut open: Option<History> = None;
         while merge.next_key()? {
             if open.take().is_some_and(|history| visit(history).is_break()) {
@@ -50,7 +52,8 @@ impl View {
                     version.content.tag,
                     version.content.value,
                 );
-                None
+                // The base may have lost some of the older versions, and not yet the others.
+                history.committed.last().filter(|(at, _)| *at <= oldest).map(drop)
             })?;
         }
         _ = open.map(visit);

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,6 +12,8 @@ use common::ids::{GroupId, OwnWrites, RelationId, ShardId, Timestamp, Transactio
 use storage::{
     Change, Engine, EngineOptions, Frame, ReadOutcome, Record, ScanEnd, ScanRange, TransactionState,
 };
+
+use crate::disk_faults::wait_until;
 
 pub(crate) const SHARD: ShardId = ShardId(1);
 pub(crate) const TABLE: RelationId = RelationId(7);
@@ -364,8 +367,10 @@ fn versions_that_no_snapshot_needs_go() {
         ("-".into(), "20=2".into(), "30=3".into())
     );
     engine.set_oldest_snapshot(Timestamp(30));
-    engine.checkpoint().unwrap();
-    // Nothing touched the key: the sweep did it.
+    engine.compact().unwrap();
+    // A resident leaf may still have the older version.
+    drop(engine);
+    let engine = open(dir.path());
     assert_eq!(
         (get(&engine, "a", 25), get(&engine, "a", 30), get(&engine, "b", 15)),
         ("-".into(), "30=3".into(), "-".into())
@@ -399,10 +404,9 @@ fn a_big_transaction_goes_to_the_base_tagged_and_loses_its_tags_in_time() {
 #[test]
 fn loaded_rows_stay_as_they_are_after_a_commit_and_go_after_an_abort() {
     let dir = tempfile::tempdir().unwrap();
-    let reopen = || {
-        Engine::open(EngineOptions { memtable_bytes_max: 512 << 10, ..options(dir.path()) })
-            .unwrap()
-    };
+    // Files that are small would be merged with their neighbours.
+    let reopen =
+        || Engine::open(EngineOptions { file_bytes: 1 << 10, ..options(dir.path()) }).unwrap();
     let (engine, value) = (reopen(), "v".repeat(100));
     let rows = |prefix: &str, count: usize| {
         (0..count).map(|key| put(&format!("{prefix}{key:05}"), &value)).collect()
@@ -427,10 +431,18 @@ fn loaded_rows_stay_as_they_are_after_a_commit_and_go_after_an_abort() {
             .unwrap();
         count
     };
-    engine
-        .append(&[provisional(5, 20, rows("a", 3_000)), provisional(6, 21, rows("b", 10_000))])
-        .unwrap();
-    engine.checkpoint().unwrap();
+    let tables = || {
+        let names =
+            std::fs::read_dir(dir.path().join("base")).unwrap().map(|it| it.unwrap().path());
+        BTreeSet::from_iter(names.filter(|name| name.extension().is_some_and(|it| it == "table")))
+    };
+    let mut kept = Vec::new();
+    for load in [provisional(5, 20, rows("a", 3_000)), provisional(6, 21, rows("b", 10_000))] {
+        engine.append(&[load]).unwrap();
+        engine.checkpoint().unwrap();
+        kept.push(tables());
+    }
+    assert!(!kept[0].is_empty() && kept[1].len() > kept[0].len());
     assert_eq!(
         (tagged_rows(&engine, "a", "b", 5), tagged_rows(&engine, "b", "c", 6)),
         (3_000, 10_000)
@@ -440,8 +452,8 @@ fn loaded_rows_stay_as_they_are_after_a_commit_and_go_after_an_abort() {
     drop(engine);
     let engine = reopen();
     engine.set_oldest_snapshot(Timestamp(40));
-    engine.compact().unwrap();
-    assert!(tagged_rows(&engine, "a", "b", 5) > 2_900 && tagged_rows(&engine, "b", "c", 6) == 0);
+    engine.checkpoint().unwrap();
+    wait_until("the aborted rows have gone", || tables() == kept[0]);
     assert_eq!(scan(&engine, "", None, false, 40).matches("@30=").count(), 3_000);
     let range = ScanRange { relation: TABLE, lo: b"a02", hi: None, reverse: false };
     assert_eq!(

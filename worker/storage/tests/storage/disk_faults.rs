@@ -1,5 +1,5 @@
-//! Damaged files, lack of space and descriptors, the migration from format 1, and decoders of any
-//! bytes.
+//! Damaged files, lack of space and descriptors, migrations from earlier formats, and decoders of
+//! any bytes.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -40,8 +40,16 @@ fn open(dir: &Path) -> Result<Arc<Engine>, StorageError> {
     open_on(&FaultDisk::new(), options(dir))
 }
 
+/// Values do not compress, so a table takes a known space, and its files have them as they are.
 fn value(row: u32) -> Bytes {
-    format!("{:.<VALUE_BYTES$}", format!("row {row} ")).into()
+    let mut below = random(row.into());
+    (0..VALUE_BYTES).map(|_| below(256) as u8).collect()
+}
+
+/// Where some bytes from the middle of a row's value are in a file.
+fn place_of(row: u32, file: &[u8]) -> Option<usize> {
+    let value = value(row);
+    file.windows(12).position(|bytes| *bytes == value[400..412])
 }
 
 /// Even rows are in one shard, odd ones in the other.
@@ -136,7 +144,7 @@ fn assert_intact(dir: &Path) {
 }
 
 /// Waits up to two minutes.
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     for _ in 0..2_400 {
         if condition() {
             return;
@@ -147,7 +155,7 @@ fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 /// A seeded source of numbers below a bound.
-fn random(mut state: u64) -> impl FnMut(usize) -> usize {
+pub(crate) fn random(mut state: u64) -> impl FnMut(usize) -> usize {
     move |bound| {
         state =
             state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

@@ -6,6 +6,7 @@ mod deleted_runs;
 mod disk_faults;
 mod lifecycle;
 mod log;
+mod merges;
 mod outcomes;
 mod preload;
 mod random;

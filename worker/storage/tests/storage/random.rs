@@ -20,6 +20,8 @@ fn options(dir: &Path) -> EngineOptions {
     let small = EngineOptions {
         column_block_rows: 3,
         column_cache_bytes: 16 << 10,
+        // Table files of a few rows, some of them in the store and some beside it.
+        file_bytes: 560,
         ..EngineOptions::new(dir)
     };
     EngineOptions { shards: SHARDS, segment_bytes: 2048, base_cache_bytes: 1 << 20, ..small }

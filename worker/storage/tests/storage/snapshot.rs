@@ -8,9 +8,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::ids::{LogPosition, ShardId, TransactionId};
 use storage::disk::RealDisk;
-use storage::{Engine, Export, Import, Record, StorageError};
+use storage::{Engine, Export, Import, Record, Shape, StorageError};
 
-use crate::basics::{decide, delete, get_as, open, prepare, provisional, put, scan, write};
+use crate::basics::{
+    SHARD, TABLE, decide, delete, get_as, open, prepare, provisional, put, scan, write,
+};
 
 /// An engine with something of each kind, and the position from which its log is held.
 fn filled(directory: &Path) -> (Arc<Engine>, LogPosition) {
@@ -62,9 +64,16 @@ fn contents(engine: &Engine, held: LogPosition) -> String {
 
 #[test]
 fn a_copy_has_all_of_its_moment_and_goes_on_alike() {
+    copy_and_go_on(None);
+    copy_and_go_on(Some(Shape::default()));
+}
+
+/// With a shape, the snapshot consists of table files.
+fn copy_and_go_on(shape: Option<Shape>) {
     let directory = tempfile::tempdir().unwrap();
     let ((source, held), path) =
         (filled(&directory.path().join("source")), directory.path().join("copy"));
+    source.append(&[vec![(SHARD, Record::shape(TABLE, shape.as_ref()))]]).unwrap();
     let (export, expected) = (Export::begin(&source).unwrap(), contents(&source, held));
     assert_eq!(export.metadata(b"position"), Some(&b"7"[..]));
     let later = [decide(23, Some(30)), decide(21, None), write(40, vec![put("a", "3")])];

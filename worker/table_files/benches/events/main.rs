@@ -16,13 +16,14 @@ mod workload;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::Arc;
 
 use common::ids::Timestamp;
 use common::row::RowReader;
 use mimalloc as _;
 use relation::Relation;
-use table_files::{Access, ColumnBounds, FileOptions, KeySpan, PageCache, Width};
+use table_files::{
+    Access, ColumnBounds, FileOptions, KeyPart, KeyParts, KeySpan, PageCache, Shape, Width,
+};
 use workload::{AMOUNT, Entry, HOUR, KIND, TIME, TableKey};
 
 /// About what a memtable of 96 MB holds.
@@ -53,8 +54,10 @@ fn main() {
         for event in (READS..2 * READS).map(some_event) {
             let lo = workload::uuid_prefix(event);
             let hi = [&*lo, &[0xff]].concat();
-            let mut entries =
-                by_uuid.runs.prefix_cursor(KeySpan { lo: &lo, hi: Some(&hi) }).unwrap();
+            let mut entries = by_uuid
+                .runs
+                .cursor(KeySpan { lo: &lo, hi: Some(&hi) }, false, Access::Random)
+                .unwrap();
             assert!(entries.step().unwrap());
             let mut entry = RowReader::new(entries.version().unwrap().value.unwrap()).unwrap();
             assert!(row(entry.next_bytes(None).unwrap().unwrap().unwrap()).unwrap().is_some());
@@ -86,12 +89,15 @@ fn seconds(work: impl FnOnce()) -> f64 {
 }
 
 fn load(events: u64, key: TableKey, folder: &Path) -> [Relation<'_>; 3] {
-    let index = |prefix: usize| {
-        FileOptions::of_index(vec![Width::Varying], Some(Arc::new(move |_| prefix)))
+    let index = |bytes: &[u8]| {
+        let key =
+            KeyParts { skipped: 8, parts: bytes.iter().copied().map(KeyPart::Fixed).collect() };
+        Shape { widths: vec![Width::Varying], key, is_index: true }
     };
-    let table = FileOptions::of_table(workload::types().map(Width::of).into());
+    let table = Shape { widths: workload::types().map(Width::of).into(), ..Shape::default() };
     let cache = PageCache::new(CACHE_BYTES);
-    let mut relations = [table, index(25), index(22)].map(|it| Relation::new(it, folder, &cache));
+    let mut relations = [table, index(&[16]), index(&[4, 8])]
+        .map(|it| Relation::new(FileOptions::new(it, 64 << 20), folder, &cache));
     let mut times = [0.0; 3];
     let mut given = [0; 3];
     for first in (0..events).step_by(FLUSH_EVENTS as usize) {

@@ -18,6 +18,8 @@ use crate::version::Position;
 pub enum Access {
     /// It reads single blocks, and caches them.
     Random,
+    /// It reads single blocks, and caches none.
+    Once,
     /// It reads whole groups of blocks, and caches none.
     Sequential,
 }
@@ -52,7 +54,9 @@ impl Group {
     fn block(&mut self, root: &Root, block: usize) -> Result<Arc<Block>> {
         let parse = |page: &Bytes| Block::parse(page, root.widths.len());
         match self.access {
-            Access::Sequential => parse(&self.read_ahead(Section::Narrow, block)?).map(Arc::new),
+            Access::Once | Access::Sequential => {
+                parse(&self.read(Section::Narrow, block)?).map(Arc::new)
+            }
             Access::Random => {
                 self.file.cached(Section::Narrow, self.index.page(Section::Narrow, block), |page| {
                     parse(page).map(|block| (size_of_val(&*block.chunks), block))
@@ -63,7 +67,7 @@ impl Group {
 
     fn wide_page(&mut self, block: usize) -> Result<Bytes> {
         match self.access {
-            Access::Sequential => self.read_ahead(Section::Wide, block),
+            Access::Once | Access::Sequential => self.read(Section::Wide, block),
             Access::Random => {
                 let page = self.index.page(Section::Wide, block);
                 self.file.cached_bytes(Section::Wide, page).map(Arc::unwrap_or_clone)
@@ -71,7 +75,10 @@ impl Group {
         }
     }
 
-    fn read_ahead(&mut self, section: Section, block: usize) -> Result<Bytes> {
+    fn read(&mut self, section: Section, block: usize) -> Result<Bytes> {
+        if self.access == Access::Once {
+            return self.file.page(section, self.index.page(section, block));
+        }
         let pages = match &mut self.pages[usize::from(section == Section::Wide)] {
             Some(pages) => pages,
             none => none.insert(self.file.pages(section, self.index.all_pages(section))?),

@@ -9,8 +9,15 @@ use super::blocks::{Access, Blocks};
 use crate::block::Form;
 use crate::chunk::Column;
 use crate::error::Result;
-use crate::rows;
+use crate::rows::{self, Width};
 use crate::version::{Position, Stamp, Version};
+
+/// The columns that a reader needs of a row. The others may read as NULL.
+#[derive(Clone, Debug)]
+pub struct Projection {
+    /// The width of each column, and whether it is needed.
+    pub columns: Vec<(Width, bool)>,
+}
 
 /// A cursor is always at a version. After an error it must be dropped.
 pub(crate) struct FileCursor {
@@ -18,8 +25,8 @@ pub(crate) struct FileCursor {
     row: usize,
     key: Vec<u8>,
     stamp: Stamp,
-    /// The block's columns and tails; empty until a value is asked for.
-    columns: Vec<Column>,
+    /// The block's needed columns and its tails; empty until a value is asked for.
+    columns: Vec<Option<Column>>,
     value: Vec<u8>,
 }
 
@@ -74,23 +81,39 @@ impl FileCursor {
         self.blocks.block.form(self.row) == Form::Deletion
     }
 
-    pub(crate) fn version(&mut self) -> Result<Version<'_>> {
+    /// All calls on one cursor must have the same projection.
+    pub(crate) fn version(&mut self, projection: Option<&Projection>) -> Result<Version<'_>> {
         let form = self.blocks.block.form(self.row);
         if form == Form::Deletion {
             return Ok(Version { key: &self.key, stamp: self.stamp, value: None });
         }
         if self.columns.is_empty() {
-            let columns = (0..self.blocks.block.chunks.len()).map(|it| self.blocks.column(it));
-            self.columns = columns.collect::<Result<_>>()?;
+            self.columns = self.parse_columns(projection)?;
         }
         let Self { blocks, row, key, columns, value, .. } = self;
-        let append = |column: usize, out: &mut Vec<u8>| columns[column].append(*row, || &*key, out);
+        let append = |column: usize, out: &mut Vec<u8>| {
+            columns[column].as_ref().is_some_and(|it| it.append(*row, || &*key, out))
+        };
         value.clear();
         if let Form::Row(header) = form {
             rows::join(header, &blocks.root.widths, value, append);
         }
         append(blocks.root.widths.len(), value);
         Ok(Version { key: &self.key, stamp: self.stamp, value: Some(&self.value) })
+    }
+
+    fn parse_columns(&mut self, projection: Option<&Projection>) -> Result<Vec<Option<Column>>> {
+        let root = Arc::clone(&self.blocks.root);
+        // A file with other widths has divided its rows at other places.
+        let agreeing = projection
+            .map(|it| &it.columns[..it.columns.len().min(root.widths.len())])
+            .filter(|columns| columns.iter().zip(&root.widths).all(|(own, width)| own.0 == *width))
+            .unwrap_or_default();
+        let is_needed =
+            |column: usize| agreeing.get(column).is_none_or(|(_, is_needed)| *is_needed);
+        (0..=root.widths.len())
+            .map(|column| is_needed(column).then(|| self.blocks.column(column)).transpose())
+            .collect()
     }
 
     /// Goes to the next version. It returns false and stays if there is none.

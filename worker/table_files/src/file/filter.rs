@@ -1,4 +1,5 @@
-//! The Bloom filter of a group's keys. It lets about 1 % of other keys pass.
+//! The Bloom filter of the [beginnings](crate::KeyParts) of a group's keys. It lets about 1 % of
+//! others pass.
 //!
 //! A key's XXH3 hash chooses a line of 64 bytes, and sets 6 bits in it. So a test touches one cache
 //! line of the processor.
@@ -16,19 +17,26 @@ const MIXER: u64 = 0x9e37_79b9_7f4a_7c15;
 #[derive(Default)]
 pub(super) struct FilterBuilder {
     hashes: Vec<u64>,
+    /// The hash of the last beginning with each number of parts.
+    last: Vec<Option<u64>>,
 }
 
 impl FilterBuilder {
-    /// A key may come several times in a row.
-    pub(super) fn push(&mut self, key: &[u8]) {
-        let hash = xxh3_64(key);
-        if self.hashes.last() != Some(&hash) {
-            self.hashes.push(hash);
+    /// Takes the beginnings of the next key, which may repeat those of the last one.
+    pub(super) fn push<'a>(&mut self, prefixes: impl Iterator<Item = &'a [u8]>) {
+        for (parts, hash) in prefixes.map(xxh3_64).enumerate() {
+            if parts == self.last.len() {
+                self.last.push(None);
+            }
+            if self.last[parts].replace(hash) != Some(hash) {
+                self.hashes.push(hash);
+            }
         }
     }
 
     /// The filter of the keys so far, which are then forgotten.
     pub(super) fn finish(&mut self) -> Vec<u8> {
+        self.last.clear();
         let lines = (self.hashes.len() * BITS_PER_KEY).div_ceil(LINE_BYTES * 8);
         let mut filter = vec![0; lines * LINE_BYTES];
         for hash in self.hashes.drain(..) {

@@ -6,7 +6,7 @@
 //!
 //! | contents | meaning |
 //! | --- | --- |
-//! | 1 byte | 1 if the filters have prefixes of keys, otherwise 0 |
+//! | [`KeyParts`] | what the filters have of a key |
 //! | a count | of the columns |
 //! | for each column | its width, and each group's smallest and largest number |
 //! | for each column, and for the tails | its symbol table |
@@ -22,6 +22,7 @@ use crate::chunk::{Bounds, Cells, Numbers, Positions, SymbolTable, SymbolTrainer
 use crate::codec::{Input, put_count};
 use crate::error::Result;
 use crate::rows::Width;
+use crate::shape::{KeyParts, Shape};
 
 #[derive(Debug)]
 pub(super) struct IndexPage {
@@ -98,7 +99,7 @@ impl IndexBuilder {
 #[derive(Debug)]
 pub(super) struct Root {
     pub(super) groups: IndexPage,
-    pub(super) filters_prefixes: bool,
+    pub(super) key: KeyParts,
     pub(super) widths: Vec<Width>,
     bounds: Vec<[Numbers; 2]>,
     /// For each column, and then for the tails.
@@ -108,15 +109,14 @@ pub(super) struct Root {
 impl Root {
     /// Appends what follows the list of groups. `bounds` has those of each group's columns.
     pub(super) fn encode(
-        filters_prefixes: bool,
-        widths: &[Width],
+        shape: &Shape,
         bounds: &[Vec<Bounds>],
         symbols: &[SymbolTrainer],
         out: &mut Vec<u8>,
     ) {
-        out.push(filters_prefixes.into());
-        put_count(widths.len(), out);
-        for (column, width) in widths.iter().enumerate() {
+        shape.key.encode(out);
+        put_count(shape.widths.len(), out);
+        for (column, width) in shape.widths.iter().enumerate() {
             width.encode(out);
             let (lows, highs): (Vec<_>, Vec<_>) = bounds.iter().map(|group| group[column]).unzip();
             Numbers::encode(&lows, out);
@@ -128,7 +128,7 @@ impl Root {
     pub(super) fn parse(page: &Bytes) -> Result<Self> {
         let input = &mut Input::new(page);
         let groups = IndexPage::read(input)?;
-        let filters_prefixes = input.byte()? == 1;
+        let key = KeyParts::parse(input)?;
         let mut widths = Vec::new();
         let mut bounds = Vec::new();
         for _ in 0..input.items()? {
@@ -138,7 +138,7 @@ impl Root {
         }
         let symbols = (0..=widths.len()).map(|_| Ok(SymbolTable::parse(input)?.map(Arc::new)));
         let symbols = symbols.collect::<Result<_>>()?;
-        Ok(Self { groups, filters_prefixes, widths, bounds, symbols })
+        Ok(Self { groups, key, widths, bounds, symbols })
     }
 
     /// The memory that it takes beside its page.

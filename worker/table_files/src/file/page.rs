@@ -139,6 +139,19 @@ impl Footer {
         Ok(Self { id, ends })
     }
 
+    /// Appends the ends of the sections, which with the id are all that it says.
+    pub(super) fn describe(&self, out: &mut Vec<u8>) {
+        self.ends.iter().for_each(|end| out.put_u64_le(*end));
+    }
+
+    /// Reads what [`Self::describe`] wrote.
+    pub(super) fn described(id: FileId, input: &mut Input<'_>) -> Result<Self> {
+        let mut bytes = input.take(8 * SECTIONS)?;
+        let ends = [(); SECTIONS].map(|()| bytes.get_u64_le());
+        let fits = ends.is_sorted() && ends[SECTIONS - 1] <= u64::MAX - Self::BYTES;
+        fits.then_some(Self { id, ends }).ok_or(FileError::Malformed("the sections overlap"))
+    }
+
     pub(super) fn file_bytes(&self) -> u64 {
         self.ends[SECTIONS - 1] + Self::BYTES
     }

@@ -1,7 +1,6 @@
 //! Writes a file in memory, from versions that come in their order.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 
 use common::ids::Timestamp;
 
@@ -12,9 +11,13 @@ use super::page::{Section, Sections};
 use crate::block::{BLOCK_VERSIONS_MAX, BlockBuilder};
 use crate::chunk::{Bounds, NO_NUMBERS};
 use crate::file_id::FileId;
-use crate::rows::Width;
+use crate::shape::Shape;
 use crate::version::Version;
 
+/// Scans of a table gain from large blocks.
+const TABLE_BLOCK_BYTES: usize = 16 << 10;
+const INDEX_BLOCK_BYTES: usize = 4 << 10;
+const GROUP_BYTES: usize = 256 << 10;
 /// Each chunk has a header, so the blocks of a wide table have at least so many bytes for a column.
 const COLUMN_BYTES_MIN: usize = 64;
 /// A block takes at most so many times its size before encoding, which bounds a reader's work.
@@ -22,17 +25,10 @@ const COMPRESSION_MAX: usize = 16;
 /// The index of a group and its filter stay small also if its blocks compress to nothing.
 const GROUP_BLOCKS_MAX: usize = 64;
 
-/// The length of the part of a key that a filter has.
-pub type FilteredPrefix = dyn Fn(&[u8]) -> usize + Send + Sync;
-
 /// How the files of a relation are written.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct FileOptions {
-    /// The columns of its rows. Other values are stored too, but not column by column.
-    pub widths: Vec<Width>,
-    /// With it, the filters have the indexed columns of an index's keys, and not the whole keys.
-    /// Every key that begins with a prefix which it has given must get the same length.
-    pub filtered_prefix: Option<Arc<FilteredPrefix>>,
+    pub shape: Shape,
     /// The stored sizes at which a block, a group of blocks and a file end.
     pub block_bytes: usize,
     pub group_bytes: usize,
@@ -40,20 +36,19 @@ pub struct FileOptions {
 }
 
 impl FileOptions {
-    /// For a table, whose scans gain from large blocks.
-    pub fn of_table(widths: Vec<Width>) -> Self {
+    /// The usual sizes, as far as a file of so many bytes then has several groups and blocks.
+    pub fn new(shape: Shape, file_bytes: usize) -> Self {
+        let block_bytes = match shape.is_index {
+            true => INDEX_BLOCK_BYTES,
+            false => TABLE_BLOCK_BYTES.max(shape.widths.len() * COLUMN_BYTES_MIN),
+        };
+        let group_bytes = GROUP_BYTES.min(file_bytes / 2);
         Self {
-            block_bytes: (16 << 10).max(widths.len() * COLUMN_BYTES_MIN),
-            widths,
-            filtered_prefix: None,
-            group_bytes: 256 << 10,
-            file_bytes: 64 << 20,
+            shape,
+            block_bytes: block_bytes.min(group_bytes / 2).max(1),
+            group_bytes,
+            file_bytes,
         }
-    }
-
-    /// For an index, which is mostly read at scattered places.
-    pub fn of_index(widths: Vec<Width>, filtered_prefix: Option<Arc<FilteredPrefix>>) -> Self {
-        Self { filtered_prefix, block_bytes: 4 << 10, ..Self::of_table(widths) }
     }
 }
 
@@ -80,15 +75,19 @@ impl FileWriter {
         Self {
             options: options.clone(),
             sections: Sections::new(id),
-            block: BlockBuilder::new(&options.widths),
+            block: BlockBuilder::new(&options.shape.widths),
             block_input_bytes: options.block_bytes,
             blocks: IndexBuilder::new(),
             filter: FilterBuilder::default(),
             group_start: 0,
-            group_bounds: vec![NO_NUMBERS; options.widths.len()],
+            group_bounds: vec![NO_NUMBERS; options.shape.widths.len()],
             groups: IndexBuilder::new(),
             bounds: Vec::new(),
-            summary: FileSummary { oldest: Timestamp::MAX, ..FileSummary::default() },
+            summary: FileSummary {
+                oldest: Timestamp::MAX,
+                columns: options.shape.widths.len(),
+                ..FileSummary::default()
+            },
             last_written: Timestamp::MAX,
         }
     }
@@ -114,8 +113,7 @@ impl FileWriter {
             }
         }
         self.block.push(version);
-        let filtered = self.options.filtered_prefix.as_ref().map(|prefix| prefix(version.key));
-        self.filter.push(&version.key[..filtered.unwrap_or(version.key.len())]);
+        self.filter.push(self.options.shape.key.prefixes(version.key));
 
         let summary = &mut self.summary;
         if is_first {
@@ -124,10 +122,11 @@ impl FileWriter {
         summary.superseded += u64::from(!is_first && summary.last_key == version.key);
         version.key.clone_into(&mut summary.last_key);
         summary.versions += 1;
+        summary.row_bytes += bytes as u64;
         summary.deletions += u64::from(version.value.is_none());
         summary.oldest = summary.oldest.min(version.stamp.written);
         summary.newest = summary.newest.max(version.stamp.written);
-        summary.tags.extend(version.stamp.tag);
+        version.stamp.tag.inspect(|tag| *summary.tags.entry(*tag).or_default() += 1);
         self.last_written = version.stamp.written;
     }
 
@@ -139,14 +138,7 @@ impl FileWriter {
         self.end_block();
         self.end_group();
         let mut root = self.groups.finish();
-        let FileOptions { widths, filtered_prefix, .. } = &self.options;
-        Root::encode(
-            filtered_prefix.is_some(),
-            widths,
-            &self.bounds,
-            &self.block.symbols,
-            &mut root,
-        );
+        Root::encode(&self.options.shape, &self.bounds, &self.block.symbols, &mut root);
         self.sections.push(Section::Root, root);
         self.sections.push(Section::Summary, self.summary.encode());
         Some(self.sections.finish())
@@ -177,7 +169,7 @@ impl FileWriter {
         self.sections.push(Section::Filter, self.filter.finish());
         let ends = [Section::Index, Section::Filter].map(|section| self.sections.end(section));
         self.groups.push(&self.summary.last_key, self.last_written, ends);
-        let fresh = vec![NO_NUMBERS; self.options.widths.len()];
+        let fresh = vec![NO_NUMBERS; self.options.shape.widths.len()];
         self.bounds.push(std::mem::replace(&mut self.group_bounds, fresh));
         self.group_start = self.sections.total();
     }

@@ -1,12 +1,15 @@
 //! The versions of several runs in one order, forwards or backwards.
 
+use std::cmp::Reverse;
 use std::ops::Range;
 use std::sync::Arc;
 
+use common::ids::Timestamp;
+
 use super::{KeySpan, Run, Runs, overlapping};
 use crate::error::{FileError, Result};
-use crate::file::{Access, FileCursor};
-use crate::version::{Stamp, Version, start_of};
+use crate::file::{Access, FileCursor, Projection};
+use crate::version::{Position, Stamp, Version, start_of};
 
 /// It begins before its first version. After an error it must be dropped.
 pub struct RunsCursor<'a> {
@@ -17,6 +20,7 @@ pub struct RunsCursor<'a> {
     current: Option<usize>,
     /// Whether an older run is at the same position.
     has_duplicates: bool,
+    projection: Option<&'a Projection>,
 }
 
 #[derive(Clone, Copy)]
@@ -24,8 +28,8 @@ struct Walk<'a> {
     keys: KeySpan<'a>,
     reverse: bool,
     access: Access,
-    /// Whether the keys are those of one filtered prefix.
-    is_prefix: bool,
+    /// Where it begins, if not at an end of its keys.
+    start: Option<Position<'a>>,
 }
 
 struct RunCursor {
@@ -45,21 +49,26 @@ impl Runs {
         reverse: bool,
         access: Access,
     ) -> Result<RunsCursor<'a>> {
-        RunsCursor::open(&self.runs, Walk { keys, reverse, access, is_prefix: false })
+        RunsCursor::open(&self.runs, Walk { keys, reverse, access, start: None })
     }
 
-    /// A cursor over keys that all have the [filtered prefix](crate::FileOptions::filtered_prefix)
-    /// `keys.lo`. It reads no block of a file whose filter lacks that.
-    pub fn prefix_cursor<'a>(&self, keys: KeySpan<'a>) -> Result<RunsCursor<'a>> {
-        let walk = Walk { keys, reverse: false, access: Access::Random, is_prefix: true };
-        RunsCursor::open(&self.runs, walk)
+    /// As [`Self::cursor`] with random access. It begins at the place of a key's version of that
+    /// time, or in `reverse` before it.
+    pub fn cursor_from<'a>(
+        &self,
+        keys: KeySpan<'a>,
+        reverse: bool,
+        (key, at): (&'a [u8], Timestamp),
+    ) -> Result<RunsCursor<'a>> {
+        let start = Some((key, Reverse(at)));
+        RunsCursor::open(&self.runs, Walk { keys, reverse, access: Access::Random, start })
     }
 }
 
 impl RunsCursor<'static> {
     pub(super) fn of_merge(runs: &[Run]) -> Result<Self> {
         let access = Access::Sequential;
-        Self::open(runs, Walk { keys: KeySpan::ALL, reverse: false, access, is_prefix: false })
+        Self::open(runs, Walk { keys: KeySpan::ALL, reverse: false, access, start: None })
     }
 }
 
@@ -72,7 +81,13 @@ impl<'a> RunsCursor<'a> {
                 cursors.push(RunCursor { run: Arc::clone(run), slices, slice, file });
             }
         }
-        Ok(Self { walk, runs: cursors, current: None, has_duplicates: false })
+        Ok(Self { walk, runs: cursors, current: None, has_duplicates: false, projection: None })
+    }
+
+    /// Leaves out of its rows what a reader does not need.
+    #[must_use]
+    pub fn projected(self, projection: &'a Projection) -> Self {
+        Self { projection: Some(projection), ..self }
     }
 
     /// Goes to the first or the next version, and returns whether there is one.
@@ -120,7 +135,7 @@ impl<'a> RunsCursor<'a> {
     /// The version with its row, which is put together now.
     pub fn version(&mut self) -> Result<Version<'_>> {
         let current = self.at();
-        self.runs[current].file.version()
+        self.runs[current].file.version(self.projection)
     }
 
     fn at(&self) -> usize {
@@ -147,14 +162,17 @@ impl Walk<'_> {
     fn enter(&self, run: &Run, slices: &mut Range<usize>) -> Result<Option<(usize, FileCursor)>> {
         while let Some(index) = if self.reverse { slices.next_back() } else { slices.next() } {
             let slice = &run[index];
-            if self.is_prefix && !slice.file.may_have_prefix(self.keys.lo)? {
+            if !slice.may_have(self.keys)? {
                 continue;
             }
             let cursor = if self.reverse {
                 let end = self.keys.hi.map_or(&*slice.hi, |hi| hi.min(&slice.hi));
-                FileCursor::before(&slice.file, start_of(end), self.access)?
+                let end = self.start.into_iter().fold(start_of(end), Position::min);
+                FileCursor::before(&slice.file, end, self.access)?
             } else {
-                FileCursor::at(&slice.file, start_of(self.keys.lo.max(&slice.lo)), self.access)?
+                let start = start_of(self.keys.lo.max(&slice.lo));
+                let start = self.start.into_iter().fold(start, Position::max);
+                FileCursor::at(&slice.file, start, self.access)?
             };
             if let Some(cursor) = cursor.filter(|it| self.goes_on(slice.span(), it.key())) {
                 if !(&*slice.lo..&*slice.hi).contains(&cursor.key()) {

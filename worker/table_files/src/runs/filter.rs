@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use common::ids::{Timestamp, TransactionId};
 
 use super::{Run, Runs, slice_with};
+use crate::file::FileSummary;
 use crate::version::Stamp;
 
 /// What has become of a write intent.
@@ -26,8 +27,8 @@ pub enum Fate {
 /// What readers still need.
 #[derive(Clone, Copy)]
 pub struct Retention<'a> {
-    /// No reader has an older snapshot, or will get one. A deletion at or below it may be gone, so
-    /// no version that such a deletion would hide may be written later.
+    /// No reader has an older snapshot, or will get one. A deletion at or below it may go at any
+    /// time, so whoever writes an older version later must look for one.
     pub oldest: Timestamp,
     /// The fate of what a transaction has written at a timestamp. It may be known late, and must be
     /// undecided until all the transaction's writes are flushed or are being flushed. Whoever
@@ -35,8 +36,31 @@ pub struct Retention<'a> {
     pub fate: &'a dyn Fn(TransactionId, Timestamp) -> Fate,
 }
 
-/// See the module. It is shown versions in their order.
-#[derive(Debug)]
+impl Retention<'_> {
+    /// What has become of a transaction, whatever it has undone.
+    pub(super) fn outcome(&self, tag: TransactionId) -> Fate {
+        (self.fate)(tag, Timestamp::MIN)
+    }
+
+    /// How many versions of a file are intents of aborted transactions.
+    pub(super) fn aborted(&self, summary: &FileSummary) -> u64 {
+        let aborted = summary.tags.iter().filter(|(tag, _)| self.outcome(**tag) == Fate::Aborted);
+        aborted.map(|(_, intents)| intents).sum()
+    }
+
+    /// Whether each version of a file is void, or committed for every snapshot.
+    pub(super) fn has_passed(&self, summary: &FileSummary) -> bool {
+        summary.newest <= self.oldest
+            && summary.tags.keys().all(|tag| match self.outcome(*tag) {
+                Fate::Committed(at) => at <= self.oldest,
+                Fate::Aborted => true,
+                Fate::Undecided => false,
+            })
+    }
+}
+
+/// See the module. It is shown versions in their order. The default one knows no other run.
+#[derive(Debug, Default)]
 pub struct VersionFilter {
     /// All slices that are not written again.
     others: Vec<Run>,
@@ -60,14 +84,7 @@ impl Runs {
 
 impl VersionFilter {
     pub(super) fn new(others: Vec<Run>, in_newer_runs: BTreeSet<TransactionId>) -> Self {
-        Self {
-            others,
-            in_newer_runs,
-            raised: BTreeSet::new(),
-            key: None,
-            kept: None,
-            is_settled: false,
-        }
+        Self { others, in_newer_runs, ..Self::default() }
     }
 
     /// The stamp with which a version is to be written; `None` if nobody needs it.

@@ -6,11 +6,13 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use common::ids::Timestamp;
 
 use super::filter::{Retention, VersionFilter};
-use super::{Run, Runs, RunsCursor, Slice, assert_disjoint};
+use super::{KeySpan, Run, Runs, RunsCursor, Slice, assert_disjoint, overlapping};
 use crate::error::{FileError, Result};
 use crate::file::{File, FileWriter};
 use crate::version::Version;
@@ -37,6 +39,8 @@ pub struct Merge {
     /// The slices that are written again. No file may have keys of two parts, because other slices
     /// lie between them.
     parts: Vec<Vec<Input>>,
+    /// The keys at which slices were divided for it.
+    pub(super) cuts: Vec<Bytes>,
 }
 
 impl Merge {
@@ -51,8 +55,13 @@ impl Merge {
         must_be_written: bool,
     ) -> Self {
         inputs.sort_by(|one, other| one.slice.lo.cmp(&other.slice.lo));
-        let mut merge =
-            Self { before: before.clone(), target, moved: Vec::new(), parts: Vec::new() };
+        let mut merge = Self {
+            before: before.clone(),
+            target,
+            moved: Vec::new(),
+            parts: Vec::new(),
+            cuts: Vec::new(),
+        };
         let mut part: Vec<Input> = Vec::new();
         let mut end: &[u8] = &[];
         for (index, input) in inputs.iter().enumerate() {
@@ -79,15 +88,32 @@ impl Merge {
         }
     }
 
+    /// The size of the files that it reads.
+    pub fn input_bytes(&self) -> u64 {
+        self.parts.iter().flatten().map(|input| input.slice.file.bytes()).sum()
+    }
+
     /// Begins to write its files.
-    pub fn rewrite(&self) -> Rewrite<'_> {
+    pub fn rewrite(self) -> Rewrite {
+        let written = || self.parts.iter().flatten().map(|input| &input.slice);
         let (others, _) = remove(&self.before.runs, 0, self.parts.iter().flatten());
         // The neighbours of a slice that comes down may overlap the slices that it joins.
-        let newer = others[..self.target].iter().flat_map(|run| run.iter());
-        let tags = newer.flat_map(|slice| slice.file.summary().tags.iter().copied()).collect();
+        let keys = KeySpan {
+            lo: written().map(|slice| &*slice.lo).min().unwrap_or_default(),
+            hi: written().map(|slice| &*slice.hi).max(),
+        };
+        let newer = others[..self.target].iter().flat_map(|run| &run[overlapping(run, keys)]);
+        let tags = newer.flat_map(|slice| slice.file.summary().tags.keys().copied()).collect();
         let filter = VersionFilter::new(others, tags);
-        Rewrite { merge: self, parts: self.parts.iter(), filter, cursor: None, last: None }
+        Rewrite { merge: self, next_part: 0, filter, cursor: None, last: None }
     }
+}
+
+/// Divides each slice of a run that has keys on both sides of one of these keys.
+pub(super) fn cut(run: &Run, keys: &[Bytes]) -> Run {
+    keys.iter().fold(Arc::clone(run), |run, key| {
+        run.iter().flat_map(|slice| slice.without(KeySpan { lo: key, hi: Some(key) })).collect()
+    })
 }
 
 /// The runs without some slices, and how many of those they had. `shift` runs have been added since
@@ -110,9 +136,9 @@ fn remove<'a>(
 }
 
 /// The files of a merge while they are written.
-pub struct Rewrite<'a> {
-    merge: &'a Merge,
-    parts: std::slice::Iter<'a, Vec<Input>>,
+pub struct Rewrite {
+    merge: Merge,
+    next_part: usize,
     filter: VersionFilter,
     /// At the next version of a part that is begun.
     cursor: Option<RunsCursor<'static>>,
@@ -120,14 +146,19 @@ pub struct Rewrite<'a> {
     last: Option<(Vec<u8>, Timestamp)>,
 }
 
-impl Rewrite<'_> {
+impl Rewrite {
     /// Gives an empty writer the versions of the next file, which may be none. It returns false
     /// once all files are written. After an error the merge must begin again.
     pub fn fill(&mut self, writer: &mut FileWriter, retention: Retention<'_>) -> Result<bool> {
         let mut cursor = match self.cursor.take() {
             Some(cursor) => cursor,
             None => {
-                let Some(part) = self.parts.next() else { return Ok(false) };
+                let Some(part) = self.merge.parts.get(self.next_part) else { return Ok(false) };
+                self.next_part += 1;
+                // The files of an aborted load go without being read.
+                let is_void =
+                    |file: &File| retention.aborted(file.summary()) == file.summary().versions;
+                let part: Vec<_> = part.iter().filter(|it| !is_void(&it.slice.file)).collect();
                 let positions: BTreeSet<usize> = part.iter().map(|input| input.run).collect();
                 let of_run = |run: usize| -> Run {
                     part.iter().filter(|it| it.run == run).map(|it| it.slice.clone()).collect()
@@ -162,6 +193,13 @@ impl Rewrite<'_> {
         Ok(true)
     }
 
+    /// After damage has ended the merge: finds the damaged files, which later merges then avoid.
+    pub fn note_damage(&self) {
+        for Input { slice, .. } in self.merge.parts.iter().flatten() {
+            slice.file.is_damaged.fetch_or(slice.file.verify().is_err(), Ordering::Relaxed);
+        }
+    }
+
     /// Notes the cursor's position, which only a damaged file puts before the last one.
     fn follow(&mut self, cursor: &RunsCursor<'_>) -> Result<()> {
         let written = cursor.stamp().written;
@@ -179,18 +217,22 @@ impl Runs {
     /// The runs after a merge that has written these files. It is `None`, and the files are of no
     /// use, if meanwhile another merge was applied, some of its keys were dropped, or a transaction
     /// whose intents it has raised flushed further ones.
-    pub fn with_merge(&self, rewrite: Rewrite<'_>, files: Vec<Arc<File>>) -> Option<Self> {
-        let merge = rewrite.merge;
-        if self.merges != merge.before.merges {
+    pub fn with_merge(&self, rewrite: Rewrite, files: Vec<Arc<File>>) -> Option<Self> {
+        let merge = &rewrite.merge;
+        let flushed = self.fresh.checked_sub(merge.before.fresh)?;
+        if self.merges != merge.before.merges
+            || self.runs.len() != merge.before.runs.len() + flushed
+        {
             return None;
         }
-        let flushed = self.fresh.checked_sub(merge.before.fresh)?;
+        let (newer, older) = self.runs.split_at(flushed);
+        let divided = older.iter().map(|run| cut(run, &merge.cuts));
+        let runs: Vec<Run> = newer.iter().cloned().chain(divided).collect();
         let inputs = || merge.parts.iter().flatten().chain(&merge.moved);
-        let (mut runs, found) = remove(&self.runs, flushed, inputs());
-        let mut newer = self.runs[..flushed].iter().flat_map(|run| run.iter());
-        if found < inputs().count()
-            || newer.any(|slice| !slice.file.summary().tags.is_disjoint(&rewrite.filter.raised))
-        {
+        let (mut runs, found) = remove(&runs, flushed, inputs());
+        let newer = newer.iter().flat_map(|run| run.iter());
+        let mut tags = newer.flat_map(|slice| slice.file.summary().tags.keys());
+        if found < inputs().count() || tags.any(|tag| rewrite.filter.raised.contains(tag)) {
             return None;
         }
         let target = &mut runs[merge.target + flushed];

@@ -67,7 +67,7 @@ fn a_scan_has_the_versions_of_its_range_and_their_columns() {
             }
             if scan.is_plain() {
                 assert!(own.windows(2).all(|pair| pair[0].key != pair[1].key), "seed {seed}");
-                check_block(&mut scan, &options.widths, own);
+                check_block(&mut scan, &options.shape.widths, own);
                 plain_rows += own.len();
             }
             Ok(true)
@@ -84,10 +84,10 @@ fn bounds_pass_over_no_row_that_may_match() {
         let random = &mut StdRng::seed_from_u64(seed);
         let (options, versions) = sample(random, 300);
         // The last position is that of a column which the file lacks.
-        let column = random.random_range(0..=options.widths.len());
+        let column = random.random_range(0..=options.shape.widths.len());
         let own_cell = |version: &'_ Owned| {
-            let row = version.value.as_ref().filter(|_| column < options.widths.len())?;
-            cell(row, &options.widths, column).map(|cell| cell.map(number_of))
+            let row = version.value.as_ref().filter(|_| column < options.shape.widths.len())?;
+            cell(row, &options.shape.widths, column).map(|cell| cell.map(number_of))
         };
         let wanted = own_cell(versions.choose(random).unwrap()).flatten().flatten().unwrap_or(0);
         let (file, _) = Counted::open(write(&options, &versions), 1 << 20);

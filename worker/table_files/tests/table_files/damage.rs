@@ -63,6 +63,7 @@ fn the_fuzzers_find_nothing_in_random_input() {
         };
         let input: Vec<u8> = (0..1 + seed % 24).flat_map(change).collect();
         fuzzing::pages(&input);
+        fuzzing::manifest(&input);
         fuzzing::values(&[&[1, 4, 0, input[0] & 0xf], &input[..]].concat());
     }
 }

@@ -1,8 +1,9 @@
 //! One file gives back what was written, by every way of reading, and reads little for that.
 
+use std::collections::BTreeMap;
+
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use common::datum::Datum;
 use common::ids::{Timestamp, TransactionId};
@@ -11,7 +12,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use table_files::{
-    Access, File, FileOptions, FileSummary, FileWriter, KeySpan, PageCache, Runs, Stamp, Width,
+    Access, File, FileOptions, FileSummary, FileWriter, KeyPart, KeyParts, KeySpan, PageCache,
+    Runs, Shape, Stamp, Width,
 };
 
 use crate::samples::{
@@ -41,7 +43,10 @@ pub(crate) fn sample(random: &mut StdRng, count_max: usize) -> (FileOptions, Vec
     (FileOptions { block_bytes, group_bytes, ..options_of(&table.types) }, versions)
 }
 
-fn summary_of(versions: &[Owned]) -> FileSummary {
+fn summary_of(options: &FileOptions, versions: &[Owned]) -> FileSummary {
+    let mut tags = BTreeMap::new();
+    versions.iter().filter_map(|it| it.stamp.tag).for_each(|it| *tags.entry(it).or_default() += 1);
+    let bytes = |it: &Owned| (it.key.len() + it.value.as_ref().map_or(0, Vec::len)) as u64;
     let times = || versions.iter().map(|it| it.stamp.written);
     FileSummary {
         first_key: versions[0].key.clone(),
@@ -51,7 +56,9 @@ fn summary_of(versions: &[Owned]) -> FileSummary {
         superseded: versions.windows(2).filter(|pair| pair[0].key == pair[1].key).count() as u64,
         oldest: times().min().unwrap(),
         newest: times().max().unwrap(),
-        tags: versions.iter().filter_map(|it| it.stamp.tag).collect(),
+        row_bytes: versions.iter().map(bytes).sum(),
+        columns: options.shape.widths.len(),
+        tags,
     }
 }
 
@@ -61,7 +68,7 @@ fn every_version_comes_back_byte_for_byte() {
         let random = &mut StdRng::seed_from_u64(seed);
         let (options, versions) = sample(random, 1_500);
         let (file, _) = Counted::open(write(&options, &versions), random.random_range(0..100_000));
-        assert_eq!(*file.summary(), summary_of(&versions), "seed {seed}");
+        assert_eq!(*file.summary(), summary_of(&options, &versions), "seed {seed}");
         file.verify().unwrap();
         let runs = runs_of(&file);
         let all = read(&runs, KeySpan::ALL, false, Access::Sequential).unwrap();
@@ -139,7 +146,7 @@ fn a_table_of_many_columns_takes_less_than_its_rows() {
 fn index_entries(count: u64) -> Vec<Owned> {
     let random = &mut StdRng::seed_from_u64(1);
     let entry = |row: u64| {
-        let key = [&random.random::<u128>().to_be_bytes()[..], &row.to_be_bytes()].concat();
+        let key = [&[2][..], &random.random::<u128>().to_be_bytes(), &row.to_be_bytes()].concat();
         let table_key = Datum::Bytea(row.to_be_bytes().to_vec().into());
         Owned::row(key, 5, row_of(&[Scalar::Bytea.into()], &[table_key]))
     };
@@ -148,16 +155,22 @@ fn index_entries(count: u64) -> Vec<Owned> {
     entries
 }
 
+fn index_options(part: KeyPart) -> FileOptions {
+    let key = KeyParts { skipped: 0, parts: vec![part] };
+    FileOptions::new(Shape { widths: vec![Width::Varying], key, is_index: true }, 64 << 20)
+}
+
 fn entries_of(runs: &Runs, value: &[u8]) -> usize {
     let end = [value, &[0xff]].concat();
-    let mut cursor = runs.prefix_cursor(KeySpan { lo: value, hi: Some(&end) }).unwrap();
+    let mut cursor =
+        runs.cursor(KeySpan { lo: value, hi: Some(&end) }, false, Access::Random).unwrap();
     std::iter::from_fn(|| cursor.step().unwrap().then_some(())).count()
 }
 
 #[test]
 fn an_index_entry_stores_its_table_key_once() {
     let entries = index_entries(50_000);
-    let bytes = write(&FileOptions::of_index(vec![Width::Varying], None), &entries).len();
+    let bytes = write(&index_options(KeyPart::Rest), &entries).len();
     // The 16 bytes of the value differ within a block, and 2 of the table key, and a filter has 10
     // bits for each key.
     assert!(bytes < 20 * entries.len(), "{bytes}");
@@ -166,9 +179,9 @@ fn an_index_entry_stores_its_table_key_once() {
 #[test]
 fn filters_spare_nearly_all_reads_for_what_is_missing() {
     let entries = index_entries(50_000);
-    for prefix in [None, Some(Arc::new(|_: &[u8]| 16_usize) as _)] {
-        let has_prefixes = prefix.is_some();
-        let options = FileOptions::of_index(vec![Width::Varying], prefix);
+    for part in [KeyPart::Rest, KeyPart::Fixed(16)] {
+        let has_prefixes = part != KeyPart::Rest;
+        let options = index_options(part);
         let (file, source) = Counted::open(write(&options, &entries), 16 << 20);
         let runs = runs_of(&file);
         let has_key =
@@ -178,7 +191,7 @@ fn filters_spare_nearly_all_reads_for_what_is_missing() {
             let mut other = entry.key.clone();
             other[15] ^= 1;
             assert!(if has_prefixes {
-                entries_of(&runs, &other[..16]) == 0
+                entries_of(&runs, &other[..17]) == 0
             } else {
                 !has_key(&other)
             });
@@ -186,7 +199,7 @@ fn filters_spare_nearly_all_reads_for_what_is_missing() {
         }
         assert!(reads < 15, "{reads} of 200");
         for entry in entries.iter().step_by(7) {
-            assert!(has_key(&entry.key) && entries_of(&runs, &entry.key[..16]) == 1);
+            assert!(has_key(&entry.key) && entries_of(&runs, &entry.key[..17]) == 1);
         }
     }
 }
@@ -211,7 +224,7 @@ fn a_large_value_is_not_read_with_its_neighbours() {
 #[test]
 fn the_cache_keeps_its_budget_and_no_block_of_a_scan() {
     let entries = index_entries(50_000);
-    let bytes = write(&FileOptions::of_index(vec![Width::Varying], None), &entries);
+    let bytes = write(&index_options(KeyPart::Rest), &entries);
     let cache = PageCache::new(200_000);
     let runs = runs_of(&File::open(ID, bytes.len() as u64, bytes, &cache).unwrap());
     read(&runs, KeySpan::ALL, false, Access::Sequential).unwrap();

@@ -6,8 +6,8 @@ use common::ids::Timestamp;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use table_files::{
-    Access, Fate, FileOptions, FileWriter, KeySpan, Merge, MergePolicy, PageCache, Retention, Runs,
-    Stamp, Version,
+    Access, Chores, Fate, FileOptions, FileWriter, KeySpan, Merge, MergePolicy, PageCache,
+    Retention, Runs, Stamp, Version,
 };
 
 use crate::samples::{Counted, ID, Owned, Table, finish, options_of, read, write};
@@ -49,17 +49,17 @@ impl Relation {
         self.flushed += file.bytes();
         self.runs = self.runs.with_flush(vec![file]);
         while let Some(merge) = self.runs.next_merge(&POLICY) {
-            self.runs = self.apply(&merge).unwrap();
+            self.runs = self.apply(merge).unwrap();
         }
     }
 
     fn clean(&mut self) {
-        while let Some(merge) = self.runs.next_cleanup(&POLICY, RETENTION) {
-            self.runs = self.apply(&merge).unwrap();
+        while let Some(merge) = self.runs.next_cleanup(&POLICY, RETENTION, Chores::default()) {
+            self.runs = self.apply(merge).unwrap();
         }
     }
 
-    fn apply(&mut self, merge: &Merge) -> Option<Runs> {
+    fn apply(&mut self, merge: Merge) -> Option<Runs> {
         let mut rewrite = merge.rewrite();
         let mut files = Vec::new();
         let mut writer = FileWriter::new(ID, &self.options);
@@ -129,7 +129,7 @@ fn a_drop_writes_nothing_and_a_running_merge_brings_nothing_back() {
     let merge = relation.runs.next_merge(&MergePolicy { fresh_runs: 3, ..POLICY }).unwrap();
     let [lo, hi] = [100_u64, 700].map(u64::to_be_bytes);
     relation.runs = relation.runs.without(KeySpan { lo: &lo, hi: Some(&hi) });
-    assert!(relation.apply(&merge).is_none());
+    assert!(relation.apply(merge).is_none());
     relation.clean();
     assert_eq!(relation.versions(), 300);
     assert_eq!(relation.runs.without(KeySpan::ALL).runs().count(), 0);
@@ -152,7 +152,7 @@ fn files_with_other_columns_merge_into_one() {
             expected.extend(rows);
         }
         let merge = relation.runs.next_merge(&MergePolicy { fresh_runs: 3, ..POLICY }).unwrap();
-        let runs = relation.apply(&merge).unwrap();
+        let runs = relation.apply(merge).unwrap();
         expected.sort_by(|one, other| one.key.cmp(&other.key));
         assert_eq!(runs.runs().count(), 1);
         assert!(read(&runs, KeySpan::ALL, false, Access::Random).unwrap() == expected);

@@ -5,16 +5,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use common::ids::{Timestamp, TransactionId};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand::{Rng, SeedableRng};
 use table_files::{
-    Access, Fate, FileOptions, FileWriter, KeySpan, Merge, MergePolicy, PageCache, Retention, Runs,
-    Stamp, Version,
+    Access, Chores, Fate, FileOptions, FileWriter, KeyPart, KeyParts, KeySpan, Merge, MergePolicy,
+    PageCache, Retention, Runs, Shape, Stamp, Version,
 };
 
-use crate::samples::{ID, Owned, finish, key, options_of, read};
+use crate::samples::{ID, Owned, finish, key, read};
 
 #[derive(Clone, Debug)]
 struct Transaction {
@@ -64,13 +65,12 @@ impl World {
     fn new(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let file_bytes = random.random_range(100..600);
+        let kinds = [KeyPart::Fixed(0), KeyPart::Fixed(1), KeyPart::EndedBy(0), KeyPart::Rest];
+        let parts = (0..seed % 4).map(|_| *kinds.choose(&mut random).unwrap()).collect();
+        let key = KeyParts { skipped: random.random_range(0..2), parts };
+        let shape = Shape { key, ..Shape::default() };
         Self {
-            options: FileOptions {
-                block_bytes: 40,
-                group_bytes: 100,
-                file_bytes,
-                ..options_of(&[])
-            },
+            options: FileOptions { shape, block_bytes: 40, group_bytes: 100, file_bytes },
             policy: MergePolicy {
                 fresh_runs: random.random_range(1..5),
                 ratio: random.random_range(2..4),
@@ -186,9 +186,12 @@ impl World {
         let fate = |tag, written| known_fate(&self.transactions, tag, written);
         let retention = Retention { oldest: self.oldest, fate: &fate };
         let Some((merge, may_fail)) = self.running.take() else {
-            let cleanup = || self.runs.next_cleanup(&self.policy, retention).filter(|_| cleans);
-            self.running =
-                self.runs.next_merge(&self.policy).or_else(cleanup).map(|it| (it, false));
+            let chores = Chores { intents: true, columns: false };
+            let cleanup =
+                || self.runs.next_cleanup(&self.policy, retention, chores).filter(|_| cleans);
+            let trim = self.runs.next_trim().filter(|_| self.random.random_bool(0.2));
+            let chosen = trim.or_else(|| self.runs.next_merge(&self.policy)).or_else(cleanup);
+            self.running = chosen.map(|it| (it, false));
             return self.running.is_some();
         };
         let mut rewrite = merge.rewrite();
@@ -204,6 +207,15 @@ impl World {
         }
         self.depth = self.depth.max(self.runs.runs().count());
         true
+    }
+
+    /// Chooses a step of a compaction, unless a merge is running. It returns where the step ends.
+    fn compact_from(&mut self, from: &Bytes) -> Option<Bytes> {
+        let fate = |tag, written| known_fate(&self.transactions, tag, written);
+        let retention = Retention { oldest: self.oldest, fate: &fate };
+        let (merge, end) = self.runs.next_compaction(from, retention)?;
+        self.running.get_or_insert((merge, false));
+        Some(end)
     }
 
     fn drop_keys(&mut self) {
@@ -250,7 +262,19 @@ impl World {
         let stored = read(&self.runs, KeySpan::ALL, false, Access::Random).unwrap();
         let backwards = read(&self.runs, KeySpan::ALL, true, Access::Sequential).unwrap();
         assert!(backwards.iter().rev().eq(&stored), "seed {seed}");
-        let [lo, hi] = [(); 2].map(|()| key(&mut self.random, 3));
+        let files = self.runs.slices(KeySpan::ALL).map(|slice| Arc::clone(&slice.file));
+        let mut files = Vec::from_iter(files).into_iter();
+        let parsed = Runs::parse(&self.runs.encode().into(), |_| files.next()).unwrap();
+        assert_eq!(
+            read(&parsed, KeySpan::ALL, false, Access::Once).unwrap(),
+            stored,
+            "seed {seed}"
+        );
+        let [lo, mut hi] = [(); 2].map(|()| key(&mut self.random, 3));
+        // Ranges within one beginning of a key are those that filters answer for.
+        if self.random.random() {
+            hi = [lo.clone(), hi].concat();
+        }
         let mut within = stored.iter().filter(|it| (&lo..&hi).contains(&&it.key));
         let reverse = self.random.random();
         let part = read(&self.runs, KeySpan { lo: &lo, hi: Some(&hi) }, reverse, Access::Random);
@@ -276,7 +300,11 @@ impl World {
             0..25 => self.write(),
             25..37 => self.flush(),
             37..43 => self.publish_outcomes(0.7),
-            43..70 => _ = self.merge(self.now.is_multiple_of(3)),
+            43..46 => {
+                let from = key(&mut self.random, 2).into();
+                self.compact_from(&from);
+            }
+            46..70 => _ = self.merge(self.now.is_multiple_of(3)),
             70..76 => {
                 let open = Transaction {
                     fate: Fate::Undecided,
@@ -311,6 +339,15 @@ impl World {
                 "seed {seed}"
             );
         }
+        let mut from = Bytes::new();
+        while let Some(end) = self.compact_from(&from) {
+            self.merge(false);
+            from = end;
+        }
+        self.check(seed);
+        let rows = self.rows((Timestamp::MAX, None), self.written.values()).len() as u64;
+        let versions = self.runs.slices(KeySpan::ALL).map(|it| it.file.summary().versions);
+        assert_eq!(versions.sum::<u64>(), rows, "seed {seed}: a compaction leaves only the rows");
     }
 }
 

@@ -15,8 +15,8 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use table_files::{
-    Access, File, FileError, FileId, FileOptions, FileWriter, KeySpan, PageCache, Runs, Source,
-    Stamp, Version, Width,
+    Access, File, FileError, FileId, FileOptions, FileWriter, KeySpan, PageCache, Runs, Shape,
+    Source, Stamp, Version, Width,
 };
 
 pub(crate) const ID: FileId = FileId(0x1234_5678_9abc);
@@ -102,7 +102,8 @@ pub(crate) fn read(
 }
 
 pub(crate) fn options_of(types: &[SqlType]) -> FileOptions {
-    FileOptions::of_table(types.iter().copied().map(Width::of).collect())
+    let widths = types.iter().copied().map(Width::of).collect();
+    FileOptions::new(Shape { widths, ..Shape::default() }, 64 << 20)
 }
 
 pub(crate) fn row_of(types: &[SqlType], values: &[Datum]) -> Vec<u8> {
@@ -114,7 +115,7 @@ pub(crate) fn row_of(types: &[SqlType], values: &[Datum]) -> Vec<u8> {
 /// A short key of few different bytes, so that many are prefixes of others.
 pub(crate) fn key(random: &mut StdRng, len_max: usize) -> Vec<u8> {
     let len = random.random_range(0..=len_max);
-    (0..len).map(|_| *[0, 1, 0x7f, 0xff].choose(random).unwrap()).collect()
+    (0..len).map(|_| *[0, 1, 2, 0xff].choose(random).unwrap()).collect()
 }
 
 /// How the numbers of a column follow each other.

@@ -14,8 +14,12 @@ const ROWS: u32 = 130;
 /// are only in the log.
 fn history() -> Vec<Files> {
     let dir = tempfile::tempdir().unwrap();
-    let engine =
-        Engine::open(EngineOptions { segment_bytes: 8 << 10, ..options(dir.path()) }).unwrap();
+    let engine = Engine::open(EngineOptions {
+        segment_bytes: 8 << 10,
+        file_bytes: 32 << 10,
+        ..options(dir.path())
+    })
+    .unwrap();
     let mut from = 0;
     let round = |to: u32| {
         insert(&engine, TABLE, std::mem::replace(&mut from, to)..to - 30).unwrap();
@@ -59,6 +63,10 @@ fn is_noticed(files: &Files, path: &Path) -> bool {
     }
 }
 
+fn is_table(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "table")
+}
+
 fn changed(files: &Files, path: &Path, change: impl FnOnce(&mut Vec<u8>)) -> Files {
     let mut files = files.clone();
     change(files.get_mut(path).unwrap());
@@ -71,8 +79,7 @@ fn a_flipped_bit_is_harmless_or_an_error() {
     assert_intact(directory_with(&files).path());
     let mut below = random(1);
     for (path, bytes) in &files {
-        let used: Vec<_> =
-            (0..bytes.len()).filter(|at| bytes[*at] != 0 && bytes[*at] != b'.').collect();
+        let used: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
         let flip = |_| {
             let (at, bit) = (used[below(used.len())], below(8));
             is_noticed(&changed(&files, path, |bytes| bytes[at] ^= 1 << bit), path)
@@ -103,13 +110,16 @@ fn one_damaged_copy_of_a_header_rolls_nothing_back_and_is_found_by_check() {
 #[test]
 fn a_missing_truncated_or_foreign_file_stops_the_start() {
     let (files, other) = (history().pop().unwrap(), history().pop().unwrap());
+    assert!(files.keys().any(|path| is_table(path)));
     for (path, bytes) in &files {
         let mut without = files.clone();
         without.remove(path);
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
         let truncated =
             [0, used / 2, used].map(|len| changed(&files, path, |bytes| bytes.truncate(len)));
-        let foreign = changed(&files, path, |bytes| bytes.clone_from(&other[path]));
+        // The name of a table file is its own, and another one of its length fails when it is read.
+        let foreign =
+            changed(&files, path, |bytes| *bytes = other.get(path).cloned().unwrap_or_default());
         for (case, files) in truncated.iter().chain([&without, &foreign]).enumerate() {
             assert!(
                 open(directory_with(files).path()).is_err(),
@@ -150,11 +160,8 @@ fn an_old_copy_of_a_file_stops_the_start() {
 #[test]
 fn a_page_at_the_wrong_offset_is_an_error() {
     let (files, path) = (history().pop().unwrap(), Path::new("base/0.redb"));
-    let page_of = |row| {
-        files[path].windows(VALUE_BYTES).position(|bytes| *bytes == value(row)).unwrap() / 4_096
-            * 4_096
-    };
-    let (from, to) = (page_of(70), page_of(90));
+    let page_of = |row| place_of(row, &files[path]).unwrap() / 4_096 * 4_096;
+    let (from, to) = (page_of(0), page_of(8));
     assert!(is_noticed(
         &changed(&files, path, |bytes| bytes.copy_within(from..from + 4_096, to)),
         path
@@ -163,20 +170,29 @@ fn a_page_at_the_wrong_offset_is_an_error() {
 
 #[test]
 fn a_damaged_page_fails_only_what_needs_it_and_its_table_can_be_dropped() {
+    damage_a_page(64 << 20);
+    damage_a_page(128 << 10);
+}
+
+fn damage_a_page(file_bytes: usize) {
     let dir = tempfile::tempdir().unwrap();
-    let engine =
-        open_on(&FaultDisk::new(), EngineOptions { base_cache_bytes: 0, ..options(dir.path()) })
-            .unwrap();
+    let engine = open_on(
+        &FaultDisk::new(),
+        EngineOptions { base_cache_bytes: 0, file_bytes, ..options(dir.path()) },
+    )
+    .unwrap();
     insert(&engine, TABLE, 0..400).unwrap();
     insert(&engine, OTHER, 1_000..1_400).unwrap();
     engine.checkpoint().unwrap();
-    let path = dir.path().join("base/0.redb");
-    let at = fs::read(&path)
-        .unwrap()
-        .windows(VALUE_BYTES)
-        .position(|bytes| *bytes == value(200))
+    let files = read_files(dir.path());
+    let (path, at) = files
+        .iter()
+        .filter(|(path, _)| path.starts_with("base"))
+        .find_map(|(path, bytes)| Some((dir.path().join(path), place_of(200, bytes)?)))
         .unwrap();
-    fs::File::options().write(true).open(&path).unwrap().write_all_at(b"R", at as u64).unwrap();
+    assert_eq!(is_table(&path), file_bytes < 1 << 20);
+    let wrong = [!value(200)[400]];
+    fs::File::options().write(true).open(&path).unwrap().write_all_at(&wrong, at as u64).unwrap();
 
     let get =
         |row: u32| engine.view(SHARDS[0]).get(TABLE, &row.to_be_bytes(), Timestamp::MAX, None);
@@ -193,9 +209,10 @@ fn a_damaged_page_fails_only_what_needs_it_and_its_table_can_be_dropped() {
     }
     insert(&engine, OTHER, 1_400..1_500).unwrap();
     engine.checkpoint().unwrap();
-    // A row for the damaged page cannot be flushed, and that harms no reader.
+    // A row for the damaged page is flushed. It cannot be merged, and that harms no reader.
     insert(&engine, TABLE, 200..201).unwrap();
-    assert!(names(&engine.checkpoint().unwrap_err(), &path));
+    engine.checkpoint().unwrap();
+    assert!(names(&engine.compact().unwrap_err(), &path) && engine.damage().is_some());
     assert!(has(&engine, OTHER, 1_000..1_500));
 
     drop_table(&engine, TABLE);
@@ -207,7 +224,7 @@ fn a_damaged_page_fails_only_what_needs_it_and_its_table_can_be_dropped() {
 }
 
 #[test]
-fn the_oldest_snapshot_of_a_sweep_outlives_a_crash() {
+fn the_oldest_snapshot_of_a_merge_outlives_a_crash() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path()).unwrap();
     insert(&engine, TABLE, 0..4).unwrap();
@@ -215,7 +232,7 @@ fn the_oldest_snapshot_of_a_sweep_outlives_a_crash() {
     engine.checkpoint().unwrap();
     engine.set_oldest_snapshot(Timestamp(25));
     // The log has not grown, so this writes no CHECKPOINT.
-    engine.checkpoint().unwrap();
+    engine.compact().unwrap();
     drop(engine);
     assert_eq!(open(dir.path()).unwrap().oldest_snapshot(), Timestamp(25));
 }

@@ -1,7 +1,10 @@
-//! The migration from format 1. The directories are made by converting current ones back, by the
-//! documented layouts.
+//! The migrations from format 1 and from the bases of version 0.1.0. The directories are made from
+//! current ones, by the documented layouts.
+
+use std::cmp::Ordering;
 
 use common::ids::{GroupId, TransactionId};
+use redb::{Database, TableDefinition, TypeName};
 use storage::disk::FaultPoint;
 
 use super::*;
@@ -9,21 +12,89 @@ use super::*;
 const PAGE: usize = 4_096;
 const ROWS: u32 = 30;
 
-fn number(bytes: &[u8], at: usize) -> usize {
-    usize::try_from(u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap())).unwrap()
+/// The key of the table of versions: relation, key, and the complement of the timestamp.
+#[derive(Debug)]
+struct Position;
+
+impl redb::Value for Position {
+    type SelfType<'a> = &'a [u8];
+    type AsBytes<'a> = &'a [u8];
+
+    fn fixed_width() -> Option<usize> {
+        None
+    }
+
+    fn from_bytes<'a>(data: &'a [u8]) -> &'a [u8]
+    where
+        Self: 'a,
+    {
+        data
+    }
+
+    fn as_bytes<'a, 'b: 'a>(value: &'a &'b [u8]) -> &'a [u8]
+    where
+        Self: 'b,
+    {
+        value
+    }
+
+    fn type_name() -> TypeName {
+        TypeName::new("partita::version_key")
+    }
 }
 
-/// redb's pages, without headers and checksums.
-fn plain_base(file: &[u8]) -> Vec<u8> {
-    let header =
-        (0..4).map(|block| &file[block * PAGE..]).max_by_key(|header| number(header, 24)).unwrap();
-    let mut plain = vec![0; number(header, 32)];
-    for (page, out) in plain.chunks_mut(PAGE).enumerate().skip(1) {
-        let at = (4 + page / 1_024 + 1 + page) * PAGE;
-        file.get(at..at + PAGE).inspect(|bytes| out.copy_from_slice(bytes));
+impl redb::Key for Position {
+    /// The keys of one relation have one length here.
+    fn compare(left: &[u8], right: &[u8]) -> Ordering {
+        left.cmp(right)
     }
-    plain[..320].copy_from_slice(&header[48..368]);
-    plain
+}
+
+/// A plain redb file with a shard's part of the rows before `end`, and of the prepared transaction.
+fn plain_base(shard: ShardId, end: u32, applied: LogPosition) -> Vec<u8> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let database = Database::create(file.path()).unwrap();
+    let transaction = database.begin_write().unwrap();
+    let mut versions =
+        transaction.open_table(TableDefinition::<Position, &[u8]>::new("versions")).unwrap();
+    let mut add = |relation: RelationId, key: &[u8], at: u64, content: &[&[u8]]| {
+        let position = [&relation.0.to_be_bytes(), key, &(!at).to_be_bytes()].concat();
+        versions.insert(&*position, &*content.concat()).unwrap();
+    };
+    (shard.0..end)
+        .step_by(2)
+        .for_each(|row| add(TABLE, &row.to_be_bytes(), 10, &[&[0], &value(row)]));
+    let mut metadata =
+        transaction.open_table(TableDefinition::<&[u8], &[u8]>::new("metadata")).unwrap();
+    if shard == SHARDS[0] {
+        add(OTHER, b"k", 12, &[&[2], &11_u64.to_le_bytes(), &value(0)]);
+        metadata.insert(&b"id"[..], &b"1"[..]).unwrap();
+    }
+    let mut state = transaction.open_table(TableDefinition::<&str, u64>::new("state")).unwrap();
+    for (name, number) in [("applied", applied.0), ("newest", 12), ("dropped", 1)] {
+        state.insert(name, number).unwrap();
+    }
+    drop((versions, metadata, state));
+    transaction.commit().unwrap();
+    drop(database);
+    fs::read(file.path()).unwrap()
+}
+
+/// A plain file with the checksums and headers of the base that it takes the place of.
+fn checked_base(plain: &[u8], current: &[u8]) -> Vec<u8> {
+    let number = |bytes: &[u8], at| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap());
+    let header =
+        (0..4).map(|block| &current[block * PAGE..]).max_by_key(|it| number(it, 24)).unwrap();
+    let mut file = [&[0; 5 * PAGE], plain].concat();
+    for (page, bytes) in plain.chunks(PAGE).enumerate() {
+        let sum = crc32fast::hash(&[&header[8..20], &(page as u64).to_le_bytes(), bytes].concat());
+        file[4 * PAGE + 4 * page..][..4].copy_from_slice(&sum.to_le_bytes());
+    }
+    let lengths = [plain.len(), file.len()].map(|len| (len as u64).to_le_bytes()).concat();
+    let body = [&header[8..32], &lengths, &plain[..320]].concat();
+    let header = [&header[..4], &crc32fast::hash(&body).to_le_bytes(), &body].concat();
+    (0..4).for_each(|block| file[block * PAGE..][..header.len()].copy_from_slice(&header));
+    file
 }
 
 /// Frames whose CRC starts from 0.
@@ -45,9 +116,9 @@ fn plain_checkpoint(bytes: &[u8]) -> Vec<u8> {
     [b"PCP\x03", &crc32fast::hash(&body).to_le_bytes(), &body[..]].concat()
 }
 
-/// A directory of format 1 with rows and a prepared transaction in the bases; if it was killed,
-/// with more rows in the log. Also the end of its log.
-fn format_1(is_killed: bool) -> (Files, LogPosition) {
+/// A directory of format 1 or 2 with rows and a prepared transaction in its redb files; if it was
+/// killed, with more rows in the log. Also the end of its log.
+fn earlier(format: u32, is_killed: bool) -> (Files, LogPosition) {
     let dir = tempfile::tempdir().unwrap();
     let engine =
         Engine::open(EngineOptions { segment_bytes: 16 << 10, ..options(dir.path()) }).unwrap();
@@ -64,15 +135,20 @@ fn format_1(is_killed: bool) -> (Files, LogPosition) {
         Record::Provisional { transaction, at, changes },
         Record::Prepare { transaction, at, participants: vec![GroupId(2)] },
     ];
-    engine.append(&[records.map(|record| (SHARDS[0], record)).to_vec()]).unwrap();
+    let flushed = engine.append(&[records.map(|record| (SHARDS[0], record)).to_vec()]).unwrap();
     engine.checkpoint().unwrap();
     let end = insert(&engine, TABLE, 20..ROWS).unwrap();
     if !is_killed {
         engine.shut_down().unwrap();
     }
+    let (rows, applied) = if is_killed { (20, flushed) } else { (ROWS, end) };
+    let plain =
+        |path: &Path| plain_base(SHARDS[usize::from(path.ends_with("1.redb"))], rows, applied);
     let convert = |(path, bytes): (PathBuf, Vec<u8>)| {
         let bytes = match path.iter().next().unwrap().to_str().unwrap() {
-            "base" => plain_base(&bytes),
+            "base" if format == 2 => checked_base(&plain(&path), &bytes),
+            _ if format == 2 => bytes,
+            "base" => plain(&path),
             "log" => plain_segment(bytes),
             "CHECKPOINT" => plain_checkpoint(&bytes),
             "FORMAT" => b"partita data directory, format 1\n".to_vec(),
@@ -106,14 +182,18 @@ fn assert_whole(dir: &Path, log_end: LogPosition) {
     assert!(fs::read_to_string(dir.join("FORMAT")).unwrap().contains("format 2"));
 }
 
-fn interrupt_at_every_operation(is_killed: bool) {
-    let (files, log_end) = format_1(is_killed);
+fn interrupt_at_every_operation(format: u32, is_killed: bool) {
+    let (files, log_end) = earlier(format, is_killed);
     assert_intact(directory_with(&files).path());
     let mut below = random(2);
     for after in 0.. {
         let (dir, disk) = (directory_with(&files), FaultDisk::new());
         disk.fail_at(FaultPoint { after, torn_permille: u32::try_from(below(1_000)).unwrap() });
-        drop(Engine::open(EngineOptions { disk: Arc::new(disk.clone()), ..options(dir.path()) }));
+        drop(Engine::open(EngineOptions {
+            disk: Arc::new(disk.clone()),
+            file_bytes: 4 << 10,
+            ..options(dir.path())
+        }));
         let has_failed = disk.failed();
         disk.lose_unsynced(&mut || below(2) == 0).unwrap();
         assert_whole(dir.path(), log_end);
@@ -127,20 +207,25 @@ fn interrupt_at_every_operation(is_killed: bool) {
 
 #[test]
 fn the_migration_of_a_stopped_directory_resumes_after_any_operation() {
-    interrupt_at_every_operation(false);
+    interrupt_at_every_operation(1, false);
 }
 
 #[test]
 fn the_migration_of_a_killed_directory_resumes_after_any_operation() {
-    interrupt_at_every_operation(true);
+    interrupt_at_every_operation(1, true);
+}
+
+#[test]
+fn the_conversion_to_table_files_resumes_after_any_operation() {
+    interrupt_at_every_operation(2, true);
 }
 
 #[test]
 fn a_damaged_directory_of_format_1_is_refused_and_left_as_it_is() {
-    let (files, _) = format_1(true);
+    let (files, _) = earlier(1, true);
     let path = Path::new("base/1.redb");
     let (mut flipped, mut without) = (files.clone(), files.clone());
-    let at = files[path].windows(VALUE_BYTES).position(|bytes| *bytes == value(7)).unwrap();
+    let at = place_of(7, &files[path]).unwrap();
     flipped.get_mut(path).unwrap()[at] ^= 1;
     without.remove(path);
     for files in [flipped, without] {
@@ -153,7 +238,7 @@ fn a_damaged_directory_of_format_1_is_refused_and_left_as_it_is() {
 
 #[test]
 fn a_file_of_format_1_that_is_put_back_stops_the_start() {
-    let (old, _) = format_1(false);
+    let (old, _) = earlier(1, false);
     let dir = directory_with(&old);
     open(dir.path()).unwrap().shut_down().unwrap();
     for path in ["FORMAT", "CHECKPOINT", "base/0.redb"].map(Path::new) {
@@ -164,4 +249,17 @@ fn a_file_of_format_1_that_is_put_back_stops_the_start() {
             Err(StorageError::Outdated { path: named, .. }) if named.ends_with(path)
         ));
     }
+}
+
+#[test]
+fn damage_that_would_stop_a_conversion_is_found_before_it() {
+    let (mut files, _) = earlier(2, false);
+    storage::check_conversion([directory_with(&files).path().to_owned()]).unwrap();
+    let base = files.get_mut(Path::new("base/1.redb")).unwrap();
+    let at = place_of(7, base).unwrap();
+    base[at] ^= 1;
+    let dir = directory_with(&files);
+    let error = storage::check_conversion([dir.path().to_owned()]).unwrap_err();
+    assert!(error.to_string().contains("1.redb"));
+    assert!(read_files(dir.path()) == files);
 }

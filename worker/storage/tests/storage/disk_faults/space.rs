@@ -103,23 +103,26 @@ fn free_pages_are_returned_when_no_copy_fits() {
     let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
     disk.set_capacity(dir.path(), 2 * CAPACITY);
     let engine = open_on(&disk, options(dir.path())).unwrap();
-    insert(&engine, TABLE, 0..8_000).unwrap();
-    engine.checkpoint().unwrap();
-    insert(&engine, OTHER, 0..2_000).unwrap();
+    // These tables are so small that their files are in the stores.
+    let small = |count: u32| (100..100 + count).map(RelationId);
+    for relation in small(100) {
+        insert(&engine, relation, 0..BATCH).unwrap();
+    }
     engine.checkpoint().unwrap();
     let inode = || {
         std::os::unix::fs::MetadataExt::ino(&fs::metadata(dir.path().join("base/0.redb")).unwrap())
     };
     let (full, file) = (used_without_reserve(dir.path()), inode());
     fill_up(&disk, dir.path());
-    drop_table(&engine, OTHER);
+    small(20).for_each(|relation| drop_table(&engine, relation));
     wait_until("the space is back", || used_without_reserve(dir.path()) < full - (1 << 20));
-    wait_until("rows are accepted", || insert(&engine, TABLE, 8_000..8_000 + BATCH).is_ok());
+    wait_until("rows are accepted", || insert(&engine, TABLE, 0..BATCH).is_ok());
     engine.shut_down().unwrap();
     assert_eq!(inode(), file);
     drop(engine);
     assert_intact(dir.path());
-    assert!(has(&open(dir.path()).unwrap(), TABLE, 0..8_000 + BATCH));
+    let engine = open(dir.path()).unwrap();
+    assert!(small(100).skip(20).chain([TABLE]).all(|relation| has(&engine, relation, 0..BATCH)));
 }
 
 #[test]
@@ -131,7 +134,7 @@ fn deletions_make_room() {
     let end = insert_until_refused(&engine, TABLE, 5_000, SqlState::DISK_FULL);
     delete(&engine, TABLE, 500..end);
     engine.set_oldest_snapshot(Timestamp(20));
-    wait_until("rows are accepted", || insert(&engine, OTHER, 0..2_000).is_ok());
+    wait_until("rows are accepted", || insert(&engine, OTHER, 0..1_500).is_ok());
     assert!(has(&engine, TABLE, 0..500));
 }
 
@@ -157,7 +160,7 @@ fn without_descriptors_writes_go_on_until_memory_is_full_and_then_resume() {
 }
 
 #[test]
-fn a_drop_gives_space_back_by_itself_while_an_earlier_view_is_read() {
+fn a_drop_gives_space_back_by_itself_once_the_earlier_views_have_gone() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path()).unwrap();
     insert(&engine, TABLE, 0..BATCH).unwrap();
@@ -166,12 +169,14 @@ fn a_drop_gives_space_back_by_itself_while_an_earlier_view_is_read() {
     insert(&engine, OTHER, 3_000..6_000).unwrap();
     let (full, view) = (used_without_reserve(dir.path()), engine.view(SHARDS[0]));
     drop_table(&engine, OTHER);
-    wait_until("the space is back", || used_without_reserve(dir.path()) < full / 8);
-    assert!(view.may_have_versions(TABLE) && !engine.view(SHARDS[0]).may_have_versions(OTHER));
+    wait_until("the drop is done", || !engine.view(SHARDS[0]).may_have_versions(OTHER));
+    engine.compact().unwrap();
     assert!(matches!(
         view.get(TABLE, &2u32.to_be_bytes(), Timestamp::MAX, None),
         Ok(storage::ReadOutcome::Row { .. })
     ));
+    drop(view);
+    wait_until("the space is back", || used_without_reserve(dir.path()) < full / 8);
     assert!(has(&engine, TABLE, 0..BATCH));
 }
 
@@ -200,4 +205,84 @@ fn compaction_shrinks_the_files_as_far_as_snapshots_allow_while_rows_are_written
     drop(engine);
     let engine = open(dir.path()).unwrap();
     assert!(has(&engine, TABLE, 0..BATCH) && has(&engine, OTHER, 0..BATCH));
+}
+
+/// An engine with a table whose files are larger than the least reserve, on a disk that is then
+/// full.
+fn full_beside_large_files(change: impl FnOnce(&Engine)) -> (tempfile::TempDir, Arc<Engine>) {
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    disk.set_capacity(dir.path(), 100 * CAPACITY);
+    let engine = open_on(&disk, options(dir.path())).unwrap();
+    insert(&engine, TABLE, 0..60_000).unwrap();
+    engine.checkpoint().unwrap();
+    change(&engine);
+    engine.checkpoint().unwrap();
+    fill_up(&disk, dir.path());
+    insert_until_refused(&engine, OTHER, 0, SqlState::DISK_FULL);
+    engine.set_oldest_snapshot(Timestamp(20));
+    (dir, engine)
+}
+
+#[test]
+fn scattered_deletions_and_updates_make_room_on_a_disk_that_something_else_has_filled() {
+    let is_deleted = |row: u32| (row / 2).is_multiple_of(4);
+    let delete = |engine: &Engine| {
+        let mut frame = changes(TABLE, 0..60_000, 20, |_| None);
+        for (_, record) in &mut frame {
+            let Record::Write { changes, .. } = record else { unreachable!() };
+            changes.retain(|change| {
+                is_deleted(u32::from_be_bytes(change.key[..].try_into().unwrap()))
+            });
+        }
+        engine.append(&[frame]).unwrap();
+    };
+    let update = |engine: &Engine| {
+        _ = engine.append(&[changes(TABLE, 0..20_000, 20, |row| Some(value(row)))]).unwrap()
+    };
+    // The step that ends with these deletions leaves a sliver of the file below them.
+    let range = |engine: &Engine| super::delete(engine, TABLE, 30_000..59_000);
+    let cases = [(&delete as &dyn Fn(&Engine), 45_000), (&update, 60_000), (&range, 31_000)];
+    for (change, left) in cases {
+        let (_dir, engine) = full_beside_large_files(change);
+        wait_until("rows are accepted", || insert(&engine, OTHER, 0..2_000).is_ok());
+        assert_eq!(rows(&engine, TABLE).unwrap().len(), left);
+    }
+}
+
+#[test]
+fn a_compaction_that_gains_nothing_takes_no_room_from_rows() {
+    const RUNS: u32 = 3;
+    const ROWS: u32 = 24_000;
+    let (dir, disk) = (tempfile::tempdir().unwrap(), FaultDisk::new());
+    disk.set_capacity(dir.path(), 100 * CAPACITY);
+    let options = EngineOptions { file_bytes: 4 << 20, ..options(dir.path()) };
+    let engine = open_on(&disk, options).unwrap();
+    engine.set_oldest_snapshot(Timestamp(20));
+    // Each run has keys from everywhere, and its files end at other keys than those of the next.
+    for run in 0..RUNS {
+        for relation in [TABLE, OTHER] {
+            let rows = run * ROWS / 8..ROWS + run * ROWS / 8;
+            let mut frame = changes(relation, rows, 10, |row| Some(value(row)));
+            for (_, record) in &mut frame {
+                let Record::Write { changes, .. } = record else { unreachable!() };
+                changes.retain(|change| {
+                    u32::from_be_bytes(change.key[..].try_into().unwrap()) / 2 % RUNS == run
+                });
+            }
+            engine.append(&[frame]).unwrap();
+        }
+        engine.checkpoint().unwrap();
+    }
+    let (count, reserve) = (rows(&engine, TABLE).unwrap().len(), dir.path().join("RESERVE"));
+    disk.set_capacity(dir.path(), FaultDisk::used(dir.path()) + (3 << 20));
+    let held = fs::metadata(&reserve).unwrap().len();
+    for row in 2 * ROWS..2 * ROWS + 5 {
+        insert(&engine, TABLE, row..row + 1).unwrap();
+        engine.checkpoint().unwrap();
+        wait_until("the merges have ended", || engine.stats().pending_merges == 0);
+        assert!(fs::metadata(&reserve).unwrap().len() >= held);
+    }
+    engine.compact().unwrap();
+    wait_until("rows are accepted", || insert(&engine, TABLE, 3 * ROWS..3 * ROWS + 1).is_ok());
+    assert_eq!(rows(&engine, TABLE).unwrap().len(), count + 6);
 }

@@ -13,8 +13,8 @@ use common::row::encode_row;
 use common::types::{Scalar, SqlType};
 use proptest::prelude::*;
 use storage::{
-    Change, Engine, Frame, Piece, Progress, ReadOutcome, Record, RowColumn, RowLayout, ScanEnd,
-    ScanRange, StorageError, TransactionState,
+    Change, Engine, Frame, KeyPart, KeyParts, Piece, Progress, ReadOutcome, Record, RowColumn,
+    RowLayout, ScanEnd, ScanRange, Shape, StorageError, TransactionState, Width,
 };
 
 /// Few bytes, so that keys collide and are prefixes of each other.
@@ -78,6 +78,7 @@ pub(crate) enum Step {
     Forbid,
     Metadata { shard: u32 },
     DropRange { shard: u32, relation: usize, lo: usize, hi: Option<usize> },
+    Shape { shard: u32, relation: usize, is_right: bool },
     Oldest { back: u64 },
     Checkpoint,
     Compact,
@@ -102,6 +103,8 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         1 => (0..SHARDS).prop_map(|shard| Step::Metadata { shard }),
         1 => (0..SHARDS, 0..RELATIONS.len(), 0..KEYS.len(), proptest::option::of(0..KEYS.len()))
             .prop_map(|(shard, relation, lo, hi)| Step::DropRange { shard, relation, lo, hi }),
+        2 => (0..SHARDS, 0..RELATIONS.len(), prop::bool::weighted(0.8))
+            .prop_map(|(shard, relation, is_right)| Step::Shape { shard, relation, is_right }),
         2 => (0u64..6).prop_map(|back| Step::Oldest { back }),
         4 => Just(Step::Checkpoint),
         1 => Just(Step::Compact),
@@ -203,6 +206,10 @@ impl Model {
             Step::DropRange { shard, relation, lo, hi } => {
                 let (lo, hi) = (KEYS[*lo], hi.map(|hi| KEYS[hi]));
                 Some((self.drop_range(ShardId(*shard), RELATIONS[*relation], lo, hi), true))
+            }
+            Step::Shape { shard, relation, is_right } => {
+                let record = Record::shape(RELATIONS[*relation], Some(&shape(*is_right)));
+                Some((vec![(ShardId(*shard), record)], true))
             }
             Step::Oldest { back } => {
                 self.oldest = self.oldest.max(self.clock.saturating_sub(*back));
@@ -435,6 +442,14 @@ impl Model {
 /// What rows are: two columns, the second of them NULL at times.
 fn types() -> Vec<SqlType> {
     vec![Scalar::Int8.into(), Scalar::Text.into()]
+}
+
+/// A wrong shape divides the rows too, at other places.
+fn shape(is_right: bool) -> Shape {
+    let wrong = vec![Width::Fixed(1), Width::Fixed(7)];
+    let widths = if is_right { types().into_iter().map(Width::of).collect() } else { wrong };
+    let key = KeyParts { skipped: 0, parts: vec![KeyPart::Fixed(1), KeyPart::Fixed(1)] };
+    Shape { widths, key, is_index: !is_right }
 }
 
 fn row(at: u64, value: u8) -> Bytes {
