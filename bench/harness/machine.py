@@ -44,6 +44,16 @@ def tree_cpu_seconds(pid: int) -> float:
             return _cpu_seconds(pid) + running + reaped / TICKS_PER_SECOND
 
 
+def tree_written_bytes(pid: int) -> int:
+    """What a process and its children have written to disk. Its count includes exited children."""
+    total = 0
+    for member in [pid, *(status.pid for status in _all_processes() if status.parent == pid)]:
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            lines = Path(f"/proc/{member}/io").read_text().splitlines()
+            total += int(dict(line.split(": ") for line in lines)["write_bytes"])
+    return total
+
+
 def resident_megabytes(pid: int, peak: bool = False) -> float:
     return int(_status_field(pid, "VmHWM" if peak else "VmRSS")) / 1024
 

@@ -63,6 +63,10 @@ class Server:
                     size += file.stat().st_blocks * 512
         return size >> 20
 
+    def written_megabytes(self) -> int:
+        """What its processes have written to disk so far."""
+        return sum(map(machine.tree_written_bytes, self.pids())) >> 20
+
     def cpu_seconds(self) -> float:
         try:
             return sum(map(machine.tree_cpu_seconds, self.pids()))

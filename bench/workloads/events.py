@@ -20,6 +20,15 @@ DEVICES = ["phone", "tablet", "desktop"]
 START = datetime(2025, 1, 1, tzinfo=UTC)
 
 
+def one_hour(key: int) -> str:
+    """Sums the events of the hour that begins with this one."""
+    start = START + timedelta(seconds=key)
+    return (
+        "SELECT count(*), sum(amount) FROM events "
+        f"WHERE created >= '{start}' AND created < '{start + timedelta(hours=1)}'"
+    )
+
+
 def data_file(rows: int) -> Path:
     """The events in COPY's text format. The file stays in the cache."""
     file = CACHE / f"events-{rows}.tsv"
