@@ -5,7 +5,7 @@
 //! set of locks, [`writers`] tracks who writes each table, [`announcement`] marks a table that is
 //! being locked, [`advisory_holders`] lists the sessions with advisory locks, and
 //! [`advisory_clients`] their coordinators.
-//! [`early_release`] and [`implicit`] are the two exceptions to the first invariant below.
+//! [`early_release`], [`implicit`] and [`spilled`] are the exceptions to the first invariant below.
 //!
 //! Operations: [`tables`] (LOCK TABLE), [`advisory`] and [`deadlocks`]. Row locks are
 //! requested in [`crate::txn::protocol`] and [`crate::txn::writes`]. The lock modes and their
@@ -46,6 +46,7 @@ mod entry;
 mod held;
 mod implicit;
 mod shard;
+mod spilled;
 pub(crate) mod tables;
 pub(crate) mod writers;
 
@@ -55,12 +56,10 @@ use entry::{Entry, Request, Waiter};
 pub(crate) use held::Held;
 use implicit::ImplicitLocks;
 use shard::{LockId, Shard};
+use spilled::SpilledLocks;
 
 /// Parts of the table; a power of two.
 const SHARDS: usize = 64;
-/// The locks that an owner takes beyond these are kept in less memory ([`shard`]). Tests go there
-/// with few.
-const MANY: usize = if cfg!(test) { 1 } else { 65_536 };
 
 /// What is locked.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -159,6 +158,7 @@ struct Announced {
 pub(crate) struct LockTable {
     shards: Vec<Mutex<Shard>>,
     implicit: ImplicitLocks,
+    spilled: SpilledLocks,
     hasher: RandomState,
     /// Random, so that no client can choose keys that collide.
     seed: u64,
@@ -183,6 +183,7 @@ impl LockTable {
         Arc::new(Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
             implicit: ImplicitLocks::default(),
+            spilled: SpilledLocks::default(),
             hasher: RandomState::new(),
             seed: RandomState::new().hash_one(0),
             waits: Mutex::default(),
@@ -231,11 +232,29 @@ impl LockTable {
     fn row_shard(&self, relation: RelationId, key: &[u8]) -> (LockId, MutexGuard<'_, Shard>) {
         let id = self.row_id(relation, key);
         let mut shard = self.shard(id).lock();
+        self.spilled.restore(&mut shard, id, None);
         self.implicit.restore(&mut shard, id, relation, key);
         (id, shard)
     }
 
-    /// The same for any key.
+    /// Takes the lock of a row if nobody is in the way. A spilled lock has its true mode, so it
+    /// goes before the intent of the same row.
+    fn request_row(
+        &self,
+        (relation, key): (RelationId, &[u8]),
+        owner: Owner,
+        mode: LockMode,
+    ) -> (LockId, Request) {
+        let id = self.row_id(relation, key);
+        let mut shard = self.shard(id).lock();
+        if self.spilled.restore(&mut shard, id, Some((owner, mode))) {
+            return (id, Request::Already);
+        }
+        self.implicit.restore(&mut shard, id, relation, key);
+        (id, shard.request(id, owner, mode))
+    }
+
+    /// [`Self::row_shard`] for any key.
     fn shard_of(&self, key: &LockKey) -> (LockId, MutexGuard<'_, Shard>) {
         if let LockKey::Row { relation, key } = key {
             return self.row_shard(*relation, key);

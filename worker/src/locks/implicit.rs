@@ -73,9 +73,7 @@ impl ImplicitLocks {
         }
         for loader in self.loaders.read().iter() {
             if let Some(written) = loader.intent(relation, key) {
-                let owner = Owner::Transaction(loader.id);
-                shard.insert(id, Entry::new(owner, LockMode::ForUpdate));
-                shard.lock_group(id, owner);
+                shard.insert(id, Entry::new(Owner::Transaction(loader.id), LockMode::ForUpdate));
                 return loader.restored.lock().push((id, written));
             }
         }

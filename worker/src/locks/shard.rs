@@ -1,19 +1,12 @@
-//! One part of the table of locks.
-//!
-//! A lock takes 33 bytes. A transaction that changes ten million rows holds as many locks, nearly
-//! all of them alone and in one mode: these are kept as a set of ids, a lock group, of 9 bytes
-//! each. A lock leaves its lock group as soon as another owner asks for it.
+//! One part of the table of locks. A lock takes 33 bytes in it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 
 use rpc::locks::{LockMode, ModeSet, WaitTicket};
 
 use super::entry::{Entry, Owner, Request};
 
-/// Owners whose locks are lock groups, at most: each lock that is asked for is looked for in all of
-/// them.
-const LOCK_GROUPS_MAX: usize = 8;
 /// Room for so many locks is always kept.
 const KEPT_ENTRIES: usize = 28;
 
@@ -47,21 +40,12 @@ impl Hasher for IdHasher {
     }
 }
 
-/// Locks that one owner holds alone, all in the same modes.
-#[derive(Debug)]
-struct LockGroup {
-    owner: Owner,
-    modes: ModeSet,
-    ids: HashSet<LockId, BuildHasherDefault<IdHasher>>,
-}
-
-/// A part of the table: a lock is among the entries or in one lock group.
+/// A part of the table.
 #[derive(Debug, Default)]
 pub(super) struct Shard {
     entries: HashMap<LockId, Entry, BuildHasherDefault<IdHasher>>,
     /// The most entries since there were none.
     peak: usize,
-    lock_groups: Vec<LockGroup>,
 }
 
 impl Shard {
@@ -69,39 +53,29 @@ impl Shard {
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.entries.len()
-            + self.lock_groups.iter().map(|lock_group| lock_group.ids.len()).sum::<usize>()
-    }
-
-    fn lock_group_of(&self, id: LockId) -> Option<usize> {
-        self.lock_groups.iter().position(|lock_group| lock_group.ids.contains(&id))
-    }
-
-    fn leave_lock_group(&mut self, at: usize, id: LockId) {
-        self.lock_groups[at].ids.remove(&id);
-        if self.lock_groups[at].ids.is_empty() {
-            self.lock_groups.swap_remove(at);
-        }
     }
 
     pub(super) fn has(&self, id: LockId) -> bool {
-        self.entries.contains_key(&id) || self.lock_group_of(id).is_some()
+        self.entries.contains_key(&id)
     }
 
-    /// Removes a lock that the owner holds FOR UPDATE, and that nobody waits for. Returns whether
-    /// it did.
-    pub(super) fn remove_exclusive(&mut self, id: LockId, owner: Owner) -> bool {
-        let modes = self.entry(id).and_then(|entry| entry.held_alone_by(owner));
-        modes.is_some_and(|modes| modes.contains(LockMode::ForUpdate))
-            && self.entries.remove(&id).is_some()
+    /// How the owner holds a lock, if nobody else does or wants to.
+    pub(super) fn held_alone_by(&self, id: LockId, owner: Owner) -> Option<ModeSet> {
+        self.entries.get(&id)?.held_alone_by(owner)
+    }
+
+    /// Removes such a lock if its modes meet a condition. Returns whether it did.
+    pub(super) fn remove_held_alone(
+        &mut self,
+        id: LockId,
+        owner: Owner,
+        condition: impl FnOnce(ModeSet) -> bool,
+    ) -> bool {
+        self.held_alone_by(id, owner).is_some_and(condition) && self.entries.remove(&id).is_some()
     }
 
     /// The lock, if an owner holds it.
     pub(super) fn entry(&mut self, id: LockId) -> Option<&mut Entry> {
-        if let Some(at) = self.lock_group_of(id) {
-            let entry = Entry::held_by(self.lock_groups[at].owner, self.lock_groups[at].modes);
-            self.leave_lock_group(at, id);
-            self.entries.insert(id, entry);
-        }
         self.entries.get_mut(&id)
     }
 
@@ -124,14 +98,6 @@ impl Shard {
 
     /// Takes the lock if nobody is in the way.
     pub(super) fn request(&mut self, id: LockId, owner: Owner, mode: LockMode) -> Request {
-        let is_covered = |lock_group: &LockGroup| {
-            lock_group.owner == owner
-                && lock_group.modes.covers(mode)
-                && lock_group.ids.contains(&id)
-        };
-        if self.lock_groups.iter().any(is_covered) {
-            return Request::Already;
-        }
         match self.entry(id) {
             Some(entry) => entry.request(owner, mode),
             None => {
@@ -149,49 +115,17 @@ impl Shard {
     }
 
     pub(super) fn release(&mut self, id: LockId, owner: Owner) {
-        match self
-            .lock_groups
-            .iter()
-            .position(|lock_group| lock_group.owner == owner && lock_group.ids.contains(&id))
-        {
-            Some(at) => self.leave_lock_group(at, id),
-            None => self.change(id, |entry| entry.release(owner)),
-        }
+        self.change(id, |entry| entry.release(owner));
     }
 
     /// Everybody who holds the lock, and how.
     pub(super) fn holders(&self, id: LockId) -> Vec<(Owner, ModeSet)> {
-        match (self.entries.get(&id), self.lock_group_of(id)) {
-            (Some(entry), _) => entry.held().collect(),
-            (None, Some(at)) => vec![(self.lock_groups[at].owner, self.lock_groups[at].modes)],
-            (None, None) => Vec::new(),
-        }
+        self.entries.get(&id).map(|entry| entry.held().collect()).unwrap_or_default()
     }
 
     /// Who is in the way of a waiter in the lock's queue.
     pub(super) fn blockers(&self, id: LockId, ticket: WaitTicket) -> Vec<Owner> {
         self.entries.get(&id).map(|entry| entry.blockers(ticket)).unwrap_or_default()
-    }
-
-    /// Puts a lock in its owner's lock group, if nobody else has to do with it.
-    pub(super) fn lock_group(&mut self, id: LockId, owner: Owner) {
-        let Some(modes) = self.entries.get(&id).and_then(|entry| entry.held_alone_by(owner)) else {
-            return;
-        };
-        let at = match self
-            .lock_groups
-            .iter()
-            .position(|lock_group| lock_group.owner == owner && lock_group.modes == modes)
-        {
-            Some(at) => at,
-            None if self.lock_groups.len() < LOCK_GROUPS_MAX => {
-                self.lock_groups.push(LockGroup { owner, modes, ids: HashSet::default() });
-                self.lock_groups.len() - 1
-            }
-            None => return,
-        };
-        self.entries.remove(&id);
-        self.lock_groups[at].ids.insert(id);
     }
 }
 

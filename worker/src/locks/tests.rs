@@ -90,6 +90,37 @@ fn an_intent_stands_for_its_lock() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
+    /// Two tables get the same steps, and only the owners of one spill.
+    #[test]
+    fn spilling_changes_no_answer(
+        steps in proptest::collection::vec((0usize..3, 0u8..12, 0u8..6, 0usize..4), 1..300),
+    ) {
+        let tables = [LockTable::new(), LockTable::new()];
+        let new = |n: usize| tables.each_ref().map(|table| Held::new(table, owner(n as u64)));
+        let mut owners: Vec<_> = (0..3).map(new).collect();
+        for (stage, (who, what, n, mode)) in (1u32..).zip(steps) {
+            match what {
+                0 => owners[who] = new(who),
+                1 => {
+                    let to = stage.saturating_sub(u32::from(n) * 8);
+                    owners[who].iter_mut().for_each(|held| held.go_back(to));
+                }
+                2..=4 => owners[who][1].spill(),
+                _ => {
+                    let mut calls = new(who);
+                    let mode = spilled::ROW_MODES[mode];
+                    let [plain, spilled] = calls.each_mut().map(|it| it.take_free(&key(n), mode));
+                    prop_assert_eq!(plain, spilled, "at step {}", stage);
+                    for (held, call) in owners[who].iter_mut().zip(calls) {
+                        held.absorb_in(stage, call);
+                    }
+                }
+            }
+        }
+        drop(owners);
+        prop_assert_eq!(tables[1].len(), 0);
+    }
+
     /// No two holders that conflict, nobody is forgotten in a queue, no lock remains.
     #[test]
     fn many_take_and_leave(
@@ -145,7 +176,7 @@ async fn the_queue_is_served_in_order() {
 }
 
 #[tokio::test]
-async fn who_holds_many_locks_is_waited_for_as_others_are() {
+async fn who_has_spilled_locks_is_waited_for_as_others_are() {
     let table = LockTable::new();
     let mut many = Held::new(&table, owner(1));
     for n in 0..10 {
@@ -153,9 +184,9 @@ async fn who_holds_many_locks_is_waited_for_as_others_are() {
         one.take(key(n), UPDATE, LockWait::NO).await.unwrap();
         many.absorb(one);
     }
-    assert_eq!(table.len(), 10);
-    assert!(many.holds(&key(9), LockMode::ForShare));
+    many.spill();
     assert!(many.take_free(&key(9), UPDATE), "its own lock is in nobody's way");
+    assert_eq!(table.len(), 0);
     let mut other = Held::new(&table, owner(2));
     assert!(!other.take_free(&key(9), LockMode::ForShare));
     {

@@ -227,6 +227,16 @@ impl Participant {
         work(&mut self.resources.lock().held)
     }
 
+    /// Spills its locks. The caller has its turn, so no other call needs them meanwhile.
+    pub(crate) fn spill_locks(&self, locks: &Arc<LockTable>) {
+        let none = Held::new(locks, Owner::Transaction(self.id));
+        let mut held = std::mem::replace(&mut self.resources.lock().held, none);
+        held.spill();
+        let resources = &mut *self.resources.lock();
+        let meanwhile = std::mem::replace(&mut resources.held, held);
+        resources.held.absorb(meanwhile);
+    }
+
     /// Notes that it uses partitions; answers those that it did not before.
     pub(crate) fn add_partitions(&self, partitions: &[PartitionId]) -> SmallVec<[PartitionId; 4]> {
         let used = &mut self.resources.lock().partitions;

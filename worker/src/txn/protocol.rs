@@ -31,7 +31,7 @@ const TRANSACTIONS_SHARD: ShardId = ShardId(0);
 pub(crate) const LAST_STAGE: u32 = u32::MAX;
 
 /// A transaction's inserts take implicit locks once it has a lock for every so many bytes of a
-/// batch. Its locks then take about 3 % of the statements' budget.
+/// batch. Its locks then take about 3 % of the statements' budget. Other locks spill at twice that.
 const BATCH_BYTES_PER_LOCK: usize = 4;
 
 pub(crate) type Turn = (Arc<Participant>, OwnedMutexGuard<()>);
@@ -48,10 +48,11 @@ struct Admission {
 impl Core {
     /// See [`rpc::worker_api::WorkerApi::write`].
     pub(crate) async fn write(self: &Arc<Self>, request: WriteRequest) -> Result<WriteResponse> {
-        let (participant, _turn) =
-            self.turn(request.transaction, request.wait.session, request.is_known).await?;
+        let turn = self.turn(request.transaction, request.wait.session, request.is_known).await?;
+        let (participant, _turn) = self.spill_locks(turn).await?;
         participant.refuse_late(request.stage)?;
-        let locks = participant.with_held(|held| held.count());
+        let (locks, is_large) =
+            participant.with_held(|held| (held.count(), held.has_more_than(many_locks())));
         let entry = Admission {
             version: request.catalog_version,
             stage: request.stage,
@@ -79,7 +80,6 @@ impl Core {
         if request.is_serializable {
             participant.remember(&plan);
         }
-        let is_large = locks > batch::memory::batch_bytes() / BATCH_BYTES_PER_LOCK;
         let places = is_large.then(|| plan.places());
         let sizes = std::mem::take(&mut plan.sizes);
         let frame = provisional(&participant, plan);
@@ -341,6 +341,20 @@ impl Core {
         }
     }
 
+    /// Spills the locks of a transaction that has too many in memory. The turn lasts until that is
+    /// done, even if the call is given up.
+    pub(super) async fn spill_locks(&self, turn: Turn) -> Result<Turn> {
+        if turn.0.with_held(|held| held.count_since_spill()) <= 2 * many_locks() {
+            return Ok(turn);
+        }
+        let locks = Arc::clone(&self.locks);
+        let spilling = common::tasks::blocking(move || {
+            turn.0.spill_locks(&locks);
+            turn
+        });
+        spilling.await.map_err(|error| WorkerError::Background(error.to_string()))
+    }
+
     /// The phase cannot change while a call that has the participant's turn plans its writes.
     #[track_caller]
     fn assert_open(&self, participant: &Participant) {
@@ -481,6 +495,10 @@ impl Core {
             self.sizes.add(at, &sizes);
         }
     }
+}
+
+fn many_locks() -> usize {
+    batch::memory::batch_bytes() / BATCH_BYTES_PER_LOCK
 }
 
 /// A frame of a transaction that goes on. Its end waits for it, even when the call is given up

@@ -39,9 +39,10 @@ impl Core {
         self.await_version(request.catalog_version).await?;
         self.check(&self.cache.peek(), request.relation, request.partition)?;
         self.refuse_in_doubt(request.relation, Timestamp::MAX)?;
-        let (participant, _turn) = self
+        let turn = self
             .dependent_turn(request.transaction, request.wait.session, request.is_known)
             .await?;
+        let (participant, _turn) = self.spill_locks(turn).await?;
         participant.refuse_late(request.stage)?;
         let is_asked = |Dependency { row: (relation, key), .. }: &Dependency| {
             *relation == request.relation && request.keys.contains(key)
