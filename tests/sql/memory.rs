@@ -233,6 +233,57 @@ fn the_rows_of_a_large_load_stay_locked_without_a_lock_each() {
     assert_eq!([insert(40_003, 0), insert(40_005, 0), insert(0, 40_002)], ["23505"; 3]);
 }
 
+/// The keys alone are larger than the budget.
+#[test]
+fn a_statement_changes_any_number_of_rows() {
+    let rows = "SELECT lpad(i::text, 500, '0') AS id, i FROM generate_series(1, 100000) i";
+    with_one_process(|watched| {
+        watched.expect(&[
+            ("CREATE TABLE t (id text PRIMARY KEY, n int)", "CREATE TABLE"),
+            (&format!("INSERT INTO t {rows}"), "INSERT 0 100000"),
+            ("UPDATE t SET n = n - id::int", "UPDATE 100000"),
+            (
+                &format!("INSERT INTO t {rows} ON CONFLICT (id) DO UPDATE SET n = t.n + 1"),
+                "INSERT 0 100000",
+            ),
+            (
+                &format!(
+                    "MERGE INTO t USING ({rows}) s ON t.id = s.id WHEN MATCHED AND i % 2 = 0 THEN \
+                     DELETE WHEN MATCHED THEN UPDATE SET n = n + i"
+                ),
+                "MERGE 100000",
+            ),
+            ("SELECT count(*), min(n - id::int), max(n - id::int) FROM t", "50000|1|1"),
+        ]);
+    });
+}
+
+#[test]
+fn the_rows_of_a_large_update_stay_locked_in_their_modes() {
+    let directory = tempfile::tempdir().unwrap();
+    let partita = Partita::start_with(directory.path(), &[], &ENVIRONMENT).unwrap();
+    let [mut writer, mut other] = [(); 2].map(|()| Client::connect(partita.address()).unwrap());
+    writer.set_limit(STATEMENT_LIMIT);
+    writer.execute("CREATE TABLE t (id int PRIMARY KEY, n int)").unwrap();
+    writer.execute("INSERT INTO t SELECT i, 0 FROM generate_series(1, 100001) i").unwrap();
+    // This budget spills at 81,920 locks.
+    let update = |ids: &str| format!("UPDATE t SET n = 1 WHERE id BETWEEN {ids}");
+    let (first, second) = (update("1 AND 30000"), update("30001 AND 100000"));
+    writer.execute(&format!("BEGIN; {first}; SAVEPOINT s; {second}")).unwrap();
+    let mut is_free = |id: i32, mode: &str| {
+        let sql = format!("SELECT FROM t WHERE id = {id} FOR {mode} SKIP LOCKED");
+        other.execute(&sql).unwrap().rows.len() == 1
+    };
+    let shared = [1, 30_001, 100_000, 100_001].map(|id| is_free(id, "SHARE"));
+    assert_eq!(shared, [false, false, false, true]);
+    assert_eq!([2, 30_002].map(|id| is_free(id, "KEY SHARE")), [true; 2]);
+    writer.execute("ROLLBACK TO s").unwrap();
+    let exclusive = [1, 3, 30_001, 30_003].map(|id| is_free(id, "UPDATE"));
+    assert_eq!(exclusive, [false, false, true, true]);
+    writer.execute("COMMIT").unwrap();
+    assert_eq!([1, 4].map(|id| is_free(id, "UPDATE")), [true; 2]);
+}
+
 #[test]
 fn sorts_and_groups_spill() {
     with_one_process(|watched| watched.expect(&SPILLED));

@@ -19,5 +19,6 @@ pub(crate) mod on_conflict;
 pub(crate) mod returning;
 pub(crate) mod row_checks;
 pub(crate) mod rules;
+pub(crate) mod touched;
 pub(crate) mod unsent;
 pub(crate) mod update_delete;

@@ -3,14 +3,16 @@
 //!
 //! Whatever grows with the data holds a reservation in one pool (`pool`). DataFusion's operators
 //! reserve by themselves; other code uses a [`Reservation`]. What is refused either spills
-//! ([`Spool`], [`KeptRows`], [`SpillFile`], and DataFusion's sorts and aggregates) or fails with
-//! 53200. Batches on their way between operators are not reserved: they are kept small instead
-//! (`batch_limits`).
+//! ([`Spool`], [`KeptRows`], [`Sorter`], [`KeySet`], [`SpillFile`], and DataFusion's sorts and
+//! aggregates) or fails with 53200. Batches on their way between operators are not reserved: they
+//! are kept small instead (`batch_limits`).
 
 pub mod batch_sizes;
 mod graphs;
+mod hash_runs;
 mod kept_rows;
 mod pool;
+mod sorter;
 mod spill;
 
 use std::os::unix::fs::DirBuilderExt;
@@ -31,9 +33,11 @@ use datafusion::prelude::SessionConfig;
 
 use crate::errors::{io_report, report};
 pub use graphs::GraphMemory;
+pub use hash_runs::{HashRuns, KeySet};
 pub use kept_rows::KeptRows;
 use pool::StatementPool;
 pub(crate) use pool::watching_growth;
+pub use sorter::{Sorted, Sorter};
 pub(crate) use spill::Spools;
 pub use spill::{Extent, SpillFile, Spool};
 

@@ -26,7 +26,7 @@ use crate::point::PointPlan;
 use crate::prepared::Prepared;
 use crate::read::select::read_context;
 use crate::session::SessionState;
-use crate::write::on_conflict::Touched;
+use crate::write::touched::Touched;
 
 /// The state of the running attempt. Its [`AttemptScope`] owns what it refers to, so a cancelled
 /// statement leaves nothing behind.

@@ -1,9 +1,10 @@
 //! The rows that an UPDATE, DELETE or MERGE changes, from the plan that finds them until they are
 //! written.
 //!
-//! Unless the plan is [paced](crate::read::source), all rows are locked before any is written. In
-//! between, only their keys must stay in memory: the values from the plan and the old rows from
-//! their owners go to files when the budget has no room for them.
+//! Unless the plan is [paced](crate::read::source), all rows are locked before any is written.
+//! Their keys are sorted into the order of locks, and the old rows that the owners answer are sorted
+//! back into the plan's order, where they meet the values from the plan. All of that goes to files
+//! when the budget has no room for it.
 //!
 //! A row is locked FOR UPDATE if it is deleted or the plan changes a unique key of it. Otherwise
 //! others may go on to reference it, until a trigger or a generated column changes such a key after
@@ -14,11 +15,11 @@ use std::vec::IntoIter;
 
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
-use batch::memory::{Extent, Reservation, SpillFile, Spool};
-use bytes::Bytes;
+use batch::memory::{Reservation, Sorted, Sorter, Spool, batch_bytes};
+use bytes::{Buf, Bytes};
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::{Oid, Timestamp};
+use common::ids::{GroupId, Oid, PartitionId, Timestamp};
 use common::types::SqlType;
 use compiler::bound::ROW_IDENTITY;
 use functions::sizes::row_bytes;
@@ -31,18 +32,20 @@ use crate::result::stream::batch_rows;
 use crate::session::SessionState;
 use crate::write::unsent::Unsent;
 
-/// What stays in memory of each row beside its key: its table, the handle of the key, its version,
-/// and where its old values are.
+/// What a row takes beside its key while it is being locked.
 const ROW_BYTES: usize = 96;
+/// The modes of the rows' locks, in the order in which they are taken.
+const MODES: [LockMode; 2] = [LockMode::ForUpdate, LockMode::ForNoKeyUpdate];
 /// For fewer rows, spooling a batch costs more than its values.
 const SMALL_ROWS: usize = 32;
 
 /// Rows that a plan has found.
-pub(crate) struct FoundRows {
-    /// The table and the key of each.
-    identities: Vec<(Oid, Bytes)>,
-    versions: Vec<Timestamp>,
-    modes: Vec<LockMode>,
+pub(crate) struct FoundRows<'a> {
+    targets: &'a TargetTree,
+    /// By the index of the mode, the table, the group, the partition and the key. The value is the
+    /// row's number in the plan's order, and its version.
+    keys: Sorter,
+    count: u64,
     /// The values of the first rows, if they came as values or in a small batch, and of all others.
     first: Vec<Vec<Datum>>,
     values: Spool,
@@ -102,23 +105,18 @@ pub(crate) fn selected(
     kept.map_err(|error| batch::errors::report(&error.into()))
 }
 
-impl FoundRows {
+impl<'a> FoundRows<'a> {
     /// None yet. Each will come with values of these types.
-    pub(crate) fn new(types: Vec<SqlType>) -> Self {
-        let memory = Reservation::new("the keys of the rows to change");
+    pub(crate) fn new(targets: &'a TargetTree, types: Vec<SqlType>) -> Self {
         Self {
-            identities: Vec::new(),
-            versions: Vec::new(),
-            modes: Vec::new(),
+            targets,
+            keys: Sorter::new("the keys of the rows to change"),
+            count: 0,
             first: Vec::new(),
             values: Spool::default(),
             types,
-            memory,
+            memory: Reservation::new("the rows to change"),
         }
-    }
-
-    fn is_empty(&self) -> bool {
-        self.identities.is_empty()
     }
 
     /// Adds the rows that begin with an identity and that `wanted` (given the row's index, table
@@ -129,21 +127,18 @@ impl FoundRows {
         values_at: usize,
         mut wanted: impl FnMut(&Part, usize, Oid, &Bytes) -> Result<Option<LockMode>, Report>,
     ) -> Result<(), Report> {
-        let is_small = self.is_empty() && part.len() <= SMALL_ROWS;
-        let (mut keep, mut bytes) = (vec![false; part.len()], 0);
+        let count_before = self.count;
+        let is_small = count_before == 0 && part.len() <= SMALL_ROWS;
+        let mut keep = vec![false; part.len()];
         for (row, is_kept) in keep.iter_mut().enumerate() {
             common::tasks::interrupt::tick();
             let Some((table, key, version)) = part.identity(row, 0)? else { continue };
             if let Some(mode) = wanted(&part, row, table, &key)? {
                 *is_kept = true;
-                bytes += ROW_BYTES + key.len();
-                self.identities.push((table, key));
-                self.versions.push(version);
-                self.modes.push(mode);
+                self.add_key((table, &key), version, mode)?;
             }
         }
-        self.memory.grow(bytes)?;
-        if bytes == 0 || self.types.is_empty() {
+        if self.count == count_before || self.types.is_empty() {
             return Ok(());
         }
         let columns = values_at..values_at + self.types.len();
@@ -169,80 +164,91 @@ impl FoundRows {
         self.memory.grow(self.first.iter().map(|row| row_bytes(row)).sum())
     }
 
+    fn add_key(
+        &mut self,
+        (table, key): (Oid, &[u8]),
+        version: Timestamp,
+        mode: LockMode,
+    ) -> Result<(), Report> {
+        let (group, partition) = self.targets.member(table)?.target.destination().route(key);
+        let (table, group) = (table.0.to_be_bytes(), group.0.to_be_bytes());
+        let mode = [u8::from(mode != MODES[0])];
+        let order: [&[u8]; 5] = [&mode, &table, &group, &partition.id.0.to_be_bytes(), key];
+        self.keys.push(&order, &[&self.count.to_be_bytes(), &version.0.to_be_bytes()])?;
+        self.count += 1;
+        Ok(())
+    }
+
     /// Locks all of them, to be `updated` or `deleted`.
     pub(crate) async fn lock(
         self,
         session: &mut SessionState,
         unsent: &mut Unsent,
-        targets: &TargetTree,
         action: &str,
     ) -> Result<LockedRows, Report> {
-        let mut old = vec![OldRow::Missing; self.identities.len()];
-        let (old_memory, mut file) = (Reservation::spillable("the old rows"), SpillFile::default());
-        let wait = session.lock_wait();
-        for mode in [LockMode::ForUpdate, LockMode::ForNoKeyUpdate] {
-            if !self.modes.contains(&mode) {
-                continue;
+        // Both are sorted by the rows' numbers.
+        let (mut old, mut changed) = (Sorter::new("the old rows"), Sorter::new("changed rows"));
+        let (mut keys, wait) = (self.keys.sorted()?, session.lock_wait());
+        let mut next = keys.next_record()?;
+        while let Some(mode) = next.as_ref().map(|(order, _)| order[0]) {
+            let (mut rows, mut seen, mut bytes) = (Vec::new(), Vec::new(), 0);
+            while bytes < batch_bytes()
+                && let Some((mut order, mut value)) = next.take_if(|(order, _)| order[0] == mode)
+            {
+                order.advance(1);
+                let table = Oid(order.get_u32());
+                order.advance(size_of::<GroupId>() + size_of::<PartitionId>());
+                bytes += ROW_BYTES + order.len();
+                rows.push((table, order));
+                seen.push((value.get_u64(), Timestamp(value.get_u64())));
+                next = keys.next_record()?;
             }
-            let is_all = self.modes.iter().all(|own| *own == mode);
-            let chosen = |at: &usize| !is_all && self.modes[*at] == mode;
-            let chosen: Vec<usize> = (0..self.modes.len()).filter(chosen).collect();
-            let some: Vec<_> = chosen.iter().map(|at| self.identities[*at].clone()).collect();
             let take = |at: usize, locked: LockedRow| {
-                let at = if is_all { at } else { chosen[at] };
-                old[at] = match locked.found() {
-                    None => OldRow::Missing,
-                    Some(found) if found.version != self.versions[at] => OldRow::Changed,
-                    Some(found) => match old_memory.grow(found.row.len()) {
-                        Ok(()) => OldRow::Memory(found.row),
-                        Err(_) => OldRow::File(file.append(&found.row)?),
-                    },
-                };
-                Ok(())
+                let ((table, key), (number, version)) = (&rows[at], seen[at]);
+                let (number, table) = (number.to_be_bytes(), table.0.to_be_bytes());
+                match locked.found() {
+                    Some(found) if found.version == version => {
+                        old.push(&[&number, &table, &[mode], key], &[&found.row])
+                    }
+                    found => changed.push(&[&number, &table, &[found.is_none().into()], key], &[]),
+                }
             };
-            let (transaction, rows) =
-                (unsent.transaction(session).await?, if is_all { &self.identities } else { &some });
-            lock_each_tree_row(transaction, targets, rows, (mode, wait), take).await?;
+            let (transaction, how) =
+                (unsent.transaction(session).await?, (MODES[usize::from(mode)], wait));
+            lock_each_tree_row(transaction, self.targets, &rows, how, take).await?;
         }
+        drop(keys);
         // A row that is not as the plan saw it was changed by the statement's own functions, or
         // else by another transaction.
-        for ((table, key), old) in self.identities.iter().zip(&old) {
-            if matches!(old, OldRow::Missing | OldRow::Changed) {
-                unsent.require_unchanged(&targets.member(*table)?.target, key, action)?;
-                unsent.row_changed(session, matches!(old, OldRow::Missing))?;
-            }
+        let mut changed = changed.sorted()?;
+        while let Some((mut key, _)) = changed.next_record()? {
+            let (_, table, is_missing) = take_header(&mut key);
+            unsent.require_unchanged(&self.targets.member(table)?.target, &key, action)?;
+            unsent.row_changed(session, is_missing != 0)?;
         }
         Ok(LockedRows {
-            identities: self.identities.into_iter(),
-            modes: self.modes.into_iter(),
-            old: old.into_iter(),
-            file,
+            old: old.sorted()?,
             values: SpooledRows {
                 read: self.first.into_iter(),
                 ..SpooledRows::new(self.values, self.types)
             },
-            _memory: [self.memory, old_memory],
+            values_read: 0,
+            _memory: self.memory,
         })
     }
 }
 
-/// What the lock of a row has found.
-#[derive(Clone)]
-enum OldRow {
-    Missing,
-    Changed,
-    Memory(Bytes),
-    File(Extent),
+/// Takes the number of a locked row, its table and one more byte from the front of its key.
+fn take_header(key: &mut Bytes) -> (u64, Oid, u8) {
+    (key.get_u64(), Oid(key.get_u32()), key.get_u8())
 }
 
 /// Rows that are locked.
 pub(crate) struct LockedRows {
-    identities: IntoIter<(Oid, Bytes)>,
-    modes: IntoIter<LockMode>,
-    old: IntoIter<OldRow>,
-    file: SpillFile,
+    old: Sorted,
     values: SpooledRows,
-    _memory: [Reservation; 2],
+    values_read: u64,
+    _memory: Reservation,
 }
 
 /// One of them, which is as the plan saw it.
@@ -270,18 +276,16 @@ pub(crate) struct HeldRow<'a> {
 impl LockedRows {
     /// The next row, in the plan's order. Only a void attempt has rows that are passed over.
     pub(crate) fn next_row(&mut self) -> Result<Option<RowToChange>, Report> {
-        loop {
-            common::tasks::interrupt::tick();
-            let next = self.identities.next().zip(self.modes.next()).zip(self.old.next());
-            let Some((((table, key), mode), old)) = next else { return Ok(None) };
-            let values = self.values.next_row()?.unwrap_or_default();
-            let old = match old {
-                OldRow::Missing | OldRow::Changed => continue,
-                OldRow::Memory(row) => row,
-                OldRow::File(extent) => self.file.read(extent)?.into(),
-            };
-            return Ok(Some(RowToChange { table, key, mode, old, values }));
+        let Some((mut key, old)) = self.old.next_record()? else { return Ok(None) };
+        let (number, table, mode) = take_header(&mut key);
+        let mut values = Vec::new();
+        while self.values_read <= number {
+            values = self.values.next_row()?.unwrap_or_default();
+            self.values_read += 1;
         }
+        // The key outlives the old rows that it shares its memory with.
+        let key = Bytes::copy_from_slice(&key);
+        Ok(Some(RowToChange { table, key, mode: MODES[usize::from(mode)], old, values }))
     }
 }
 

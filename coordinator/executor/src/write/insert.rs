@@ -23,9 +23,10 @@ use crate::routine_calls::answering;
 use crate::session::SessionState;
 use crate::triggers::after_row::test_conditions;
 use crate::triggers::before_row::insert_row;
-use crate::write::on_conflict::{Touched, Upsert, note_new_key};
+use crate::write::on_conflict::{Upsert, note_new_key};
 use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
+use crate::write::touched::Touched;
 use crate::write::unsent::{Unsent, refused};
 
 /// Triggers may send the writes before they are many. The events of so many rows are still checked

@@ -19,9 +19,9 @@ use crate::write::found_rows::{
     AssignedKeys, FoundRows, HeldRow, RowToChange, SpooledRows, selected,
 };
 use crate::write::insert::{RowIds, add_row};
-use crate::write::on_conflict::Touched;
 use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
+use crate::write::touched::Touched;
 use crate::write::unsent::Unsent;
 use crate::write::update_delete::{remove, write_changed};
 
@@ -44,15 +44,15 @@ struct Merge<'a> {
 }
 
 /// Rows of the plan that are locked and written together.
-struct MergeRows {
+struct MergeRows<'a> {
     /// The rows to update or delete, each with its action, its new visible columns, and what
     /// RETURNING is given beside them.
-    matched: FoundRows,
+    matched: FoundRows<'a>,
     /// The rows to insert, each with what RETURNING is given beside it, and their number.
     new: Spool,
     inserted: usize,
-    /// For each matched row, how many rows to insert the plan gave before it.
-    inserted_before: Vec<usize>,
+    /// How many rows to insert the plan gave before a matched row, and for how many in a row.
+    inserted_before: Vec<(usize, usize)>,
 }
 
 /// A row that was changed: its table, and its visible columns before and after.
@@ -87,7 +87,10 @@ pub(crate) async fn carry_out(
     let mut is_done = false;
     while !is_done {
         let mut rows = MergeRows {
-            matched: FoundRows::new([&[Scalar::Int4.into()], visible.as_slice(), from].concat()),
+            matched: FoundRows::new(
+                targets,
+                [&[Scalar::Int4.into()], visible.as_slice(), from].concat(),
+            ),
             new: Spool::default(),
             inserted: 0,
             inserted_before: Vec::new(),
@@ -107,7 +110,7 @@ impl Merge<'_> {
     fn sort_out(
         &self,
         batch: &RecordBatch,
-        rows: &mut MergeRows,
+        rows: &mut MergeRows<'_>,
         touched: &mut Touched,
     ) -> Result<(), Report> {
         let action_at = ROW_IDENTITY + self.visible.len();
@@ -118,13 +121,17 @@ impl Merge<'_> {
                 MergeAction::Delete => LockMode::ForUpdate,
                 MergeAction::Update => self.keys.lock_mode(part, row, table, action_at + 1)?,
             };
-            if touched.insert((table, key.clone()))? { Ok(Some(mode)) } else { Err(second_time()) }
+            if touched.insert(table, key)? { Ok(Some(mode)) } else { Err(second_time()) }
         })?;
         for action in &actions {
             match action {
                 MergeAction::Insert => rows.inserted += 1,
                 MergeAction::Update | MergeAction::Delete => {
-                    rows.inserted_before.push(if self.keeps_order { rows.inserted } else { 0 });
+                    let before = if self.keeps_order { rows.inserted } else { 0 };
+                    match rows.inserted_before.last_mut() {
+                        Some((last, count)) if *last == before => *count += 1,
+                        _ => rows.inserted_before.push((before, 1)),
+                    }
                 }
                 MergeAction::Nothing => {}
             }
@@ -141,13 +148,15 @@ impl Merge<'_> {
     async fn write(
         &mut self,
         session: &mut SessionState,
-        rows: MergeRows,
+        rows: MergeRows<'_>,
         unsent: &mut Unsent,
     ) -> Result<(), Report> {
         let (targets, width) = (self.targets, self.visible.len());
-        let mut locked = rows.matched.lock(session, unsent, targets, ACTION).await?;
+        let mut locked = rows.matched.lock(session, unsent, ACTION).await?;
         let mut new = SpooledRows::new(rows.new, [self.visible, self.from].concat());
-        let (mut due, mut inserted) = (rows.inserted_before.into_iter().peekable(), 0);
+        let repeated = |(before, count): (usize, usize)| std::iter::repeat_n(before, count);
+        let mut due = rows.inserted_before.into_iter().flat_map(repeated).peekable();
+        let mut inserted = 0;
         loop {
             let next =
                 if due.peek().is_none_or(|due| inserted < *due) { new.next_row()? } else { None };

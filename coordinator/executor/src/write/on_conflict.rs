@@ -14,7 +14,7 @@ mod do_update;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
-use batch::memory::{Reservation, batch_bytes};
+use batch::memory::batch_bytes;
 use bytes::Bytes;
 use catalog::objects::UniqueConstraint;
 use common::datum::Datum;
@@ -46,6 +46,7 @@ use crate::write::found_rows::HeldRow;
 use crate::write::insert::{Added, RowIds, add_insert};
 use crate::write::returning::Returned;
 use crate::write::row_checks::RowChecks;
+use crate::write::touched::Touched;
 use crate::write::unsent::Unsent;
 use crate::write::update_delete::add_new_row;
 
@@ -53,34 +54,6 @@ use crate::write::update_delete::add_new_row;
 const ATTEMPTS_MAX: u32 = 100;
 /// The proposed rows that are locked together take so many batches.
 const BATCHES_AT_ONCE: usize = 8;
-/// An entry of [`Touched`] beside its key.
-const TOUCHED_ROW_BYTES: usize = 64;
-
-/// The rows that a statement has written, by table and key: it changes none of them again.
-#[derive(Default)]
-pub(crate) struct Touched {
-    rows: HashSet<(Oid, Bytes)>,
-    memory: Option<Reservation>,
-}
-
-impl Touched {
-    /// Notes a row; `false`: it was noted before.
-    pub(crate) fn insert(&mut self, row: (Oid, Bytes)) -> Result<bool, Report> {
-        self.memory
-            .get_or_insert_with(|| Reservation::new("the keys of the changed rows"))
-            .grow(TOUCHED_ROW_BYTES + row.1.len())?;
-        Ok(self.rows.insert(row))
-    }
-
-    /// Forgets a row that was not written after all.
-    pub(crate) fn remove(&mut self, row: &(Oid, Bytes)) {
-        self.rows.remove(row);
-    }
-
-    pub(crate) fn contains(&self, row: &(Oid, Bytes)) -> bool {
-        self.rows.contains(row)
-    }
-}
 
 /// Notes the key of a stored row that is written, if a DO UPDATE of the statement may meet it.
 pub(crate) fn note_new_key(
@@ -89,8 +62,8 @@ pub(crate) fn note_new_key(
     stored: &[Datum],
 ) -> Result<(), Report> {
     let Some(keys) = session.statement.attempt.new_keys.upgrade() else { return Ok(()) };
-    let row = (target.table.oid, target.key(stored)?);
-    keys.lock().insert(row).map(drop)
+    let key = target.key(stored)?;
+    keys.lock().insert(target.table.oid, &key).map(drop)
 }
 
 /// An INSERT with ON CONFLICT.
@@ -311,7 +284,7 @@ impl<'a> Proposed<'a> {
         let mut keys = if expected.as_ref() == Some(&key) { self.expected_keys() } else { vec![] };
         // An earlier update may have taken the row to another key, or brought one here.
         let is_outdated = unsent.is_changed(&member.target, &key)?
-            || self.update.is_some() && touched.contains(&(member.target.table.oid, key.clone()));
+            || self.update.is_some() && touched.contains(member.target.table.oid, &key)?;
         if is_outdated {
             unsent.send(session).await?;
             self.inserted.remove(&key);
@@ -403,7 +376,7 @@ impl<'a> Proposed<'a> {
         let visible = target.visible_of(stored);
         self.upsert.checks.check_views(session, self.member, &visible).await?;
         add_insert(session, target, &key, stored, unsent).await?;
-        touched.insert((target.table.oid, key))?;
+        touched.insert(target.table.oid, &key)?;
         Ok(Added { table: target.table.oid, row: self.member.shown(visible), old: None })
     }
 
@@ -419,10 +392,10 @@ impl<'a> Proposed<'a> {
         session.transaction.bound().check(found.version)?;
         let Some(update) = &self.update else { return Ok(None) };
         let (member, target) = (self.member, &self.member.target);
-        let identity = (target.table.oid, key.clone());
+        let (table, old_key) = (target.table.oid, key.clone());
         let new_keys = session.statement.attempt.new_keys.upgrade();
-        let is_new = new_keys.is_some_and(|keys| keys.lock().contains(&identity));
-        if is_new || touched.contains(&identity) || unsent.is_changed(target, &key)? {
+        let is_new = new_keys.map_or(Ok(false), |keys| keys.lock().contains(table, &key))?;
+        if is_new || touched.contains(table, &key)? || unsent.is_changed(target, &key)? {
             return Err(second_time());
         }
         let old = target.decode(&found.row)?;
@@ -448,10 +421,10 @@ impl<'a> Proposed<'a> {
         add_new_row(session, member, self.upsert.checks, &held, &mut new, unsent).await?;
         // Another unique key may lead a later row to this one under its new key.
         let new_key = target.key(&target.changed(&old, new.clone()))?;
-        if new_key != identity.1 {
-            touched.insert((target.table.oid, new_key))?;
+        if new_key != old_key {
+            touched.insert(table, &new_key)?;
         }
-        touched.insert(identity)?;
+        touched.insert(table, &old_key)?;
         Ok(Some(Added {
             table: target.table.oid,
             row: member.shown(new),

@@ -3,8 +3,7 @@
 //! The plan finds the rows at a snapshot: key, version, old and (for UPDATE) new columns. Then the
 //! keys are locked; the owners answer the newest rows. When every row still has the version that
 //! the plan saw, the changes are written and committed. When one does not, the statement runs
-//! again ([`crate::execute::attempt`]). The number of rows is limited by the memory that their keys
-//! take ([`super::found_rows`]).
+//! again ([`crate::execute::attempt`]). Until then the rows wait in [`super::found_rows`].
 
 use std::sync::Arc;
 
@@ -32,9 +31,10 @@ use crate::triggers::after_row::test_conditions;
 use crate::triggers::before_row::{delete_row, update_row};
 use crate::write::found_rows::{AssignedKeys, FoundRows, HeldRow, RowToChange};
 use crate::write::insert::{Added, RowIds, add_row, finished};
-use crate::write::on_conflict::{Touched, note_new_key};
+use crate::write::on_conflict::note_new_key;
 use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
+use crate::write::touched::Touched;
 use crate::write::unsent::Unsent;
 
 /// An UPDATE or DELETE of one table, and of those that inherit from it.
@@ -136,12 +136,12 @@ impl<'a> Change<'a> {
         let mut returned = Returned::new(self.returning.as_ref(), given);
         let mut is_done = false;
         while !is_done {
-            let mut found = FoundRows::new(types[values_at..].to_vec());
+            let mut found = FoundRows::new(&self.targets, types[values_at..].to_vec());
             is_done = true;
             while is_done && let Some(part) = source.next(session).await? {
                 found.add(part, values_at, |part, row, table, key| {
                     if let Some(touched) = touched.as_deref_mut()
-                        && !touched.insert((table, key.clone()))?
+                        && !touched.insert(table, key)?
                     {
                         return Ok(None);
                     }
@@ -150,13 +150,13 @@ impl<'a> Change<'a> {
                 })?;
                 is_done = !source.is_paced();
             }
-            let mut locked = found.lock(session, unsent, &self.targets, self.action()).await?;
+            let mut locked = found.lock(session, unsent, self.action()).await?;
             while let Some(row) = locked.next_row()? {
                 let identity = touched.is_some().then(|| (row.table, row.key.clone()));
                 if !self.add(session, &checks, row, unsent, &mut returned).await?
-                    && let (Some(touched), Some(identity)) = (touched.as_deref_mut(), identity)
+                    && let (Some(touched), Some((table, key))) = (touched.as_deref_mut(), identity)
                 {
-                    touched.remove(&identity);
+                    touched.remove(table, &key)?;
                 }
                 unsent.send_if_large(session).await?;
             }
@@ -175,15 +175,15 @@ impl<'a> Change<'a> {
     ) -> Result<(), Report> {
         let Some(plan) = self.source.without_calls(ROW_IDENTITY) else { return Ok(()) };
         let mut source = given.source(session, &plan, Some(&identity_types()), false).await?;
-        let (mut found, mut seen) = (FoundRows::new(Vec::new()), Touched::default());
+        let (mut found, mut seen) = (FoundRows::new(&self.targets, Vec::new()), Touched::default());
         while let Some(part) = source.next(session).await? {
             found.add(part, ROW_IDENTITY, |_, _, table, key| {
-                let row = (table, key.clone());
-                let is_new = !touched.is_some_and(|it| it.contains(&row)) && seen.insert(row)?;
+                let is_touched = touched.map_or(Ok(false), |it| it.contains(table, key))?;
+                let is_new = !is_touched && seen.insert(table, key)?;
                 Ok(is_new.then_some(LockMode::ForNoKeyUpdate))
             })?;
         }
-        found.lock(session, unsent, &self.targets, self.action()).await.map(drop)
+        found.lock(session, unsent, self.action()).await.map(drop)
     }
 
     fn action(&self) -> &'static str {

@@ -14,6 +14,7 @@ use common::error::Report;
 use datafusion::common::utils::memory::get_record_batch_memory_size;
 use datafusion::execution::SpillWriter;
 use futures::StreamExt;
+use parking_lot::Mutex;
 use rpc::worker_api::BatchStream;
 
 use super::Reservation;
@@ -41,7 +42,8 @@ pub struct SpillFile {
 }
 
 struct OpenFile {
-    writer: Box<dyn SpillWriter>,
+    /// The mutex is never locked. It lets threads share the file for reading.
+    writer: Mutex<Box<dyn SpillWriter>>,
     reader: File,
     _file: Arc<dyn datafusion::execution::SpillFile>,
 }
@@ -53,7 +55,8 @@ impl OpenFile {
         let path = file.path().ok_or_else(|| Report::internal("a spill file has no path"))?;
         let reader =
             File::open(path).map_err(|e| io_report("could not open a temporary file", &e))?;
-        Ok(Self { writer: file.open_writer().map_err(|e| report(&e))?, reader, _file: file })
+        let writer = Mutex::new(file.open_writer().map_err(|e| report(&e))?);
+        Ok(Self { writer, reader, _file: file })
     }
 }
 
@@ -74,8 +77,8 @@ impl SpillFile {
             Some(open) => open,
             none => none.insert(OpenFile::create()?),
         };
-        let written =
-            open.writer.write_all(&self.pending).and_then(|()| open.writer.write_all(bytes));
+        let writer = open.writer.get_mut();
+        let written = writer.write_all(&self.pending).and_then(|()| writer.write_all(bytes));
         written.map_err(|e| io_report("could not write to a temporary file", &e))?;
         self.written = extent.offset + bytes.len() as u64;
         self.pending.clear();
