@@ -10,6 +10,8 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
+use common::tasks;
+
 mod fault;
 mod read_only;
 
@@ -105,9 +107,32 @@ pub type DirectoryLock = Box<dyn Debug + Send + Sync>;
 #[derive(Debug, Default, Clone, Copy)]
 pub struct RealDisk;
 
+/// Reads the first bytes that the operating system has in memory, and returns their number; `None`
+/// if it cannot tell.
+#[cfg(target_os = "linux")]
+fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> Option<usize> {
+    use rustix::io::{Errno, ReadWriteFlags, preadv2};
+    match preadv2(file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
+        Ok(bytes) => Some(bytes),
+        Err(error) => (error == Errno::AGAIN).then_some(0),
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn read_cached(_: &File, _: &mut [u8], _: u64) -> Option<usize> {
+    None
+}
+
 impl DiskFile for File {
+    /// Short reads run on the runtime's threads. One that must wait for the disk hands the thread's
+    /// other tasks to another thread, so any number of them can be in flight.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.read_exact_at(buffer, offset)
+        let cached = match read_cached(self, buffer, offset) {
+            Some(bytes) if bytes == buffer.len() => return Ok(()),
+            cached => cached.filter(|_| tasks::may_block_here()),
+        };
+        let Some(bytes) = cached else { return self.read_exact_at(buffer, offset) };
+        tasks::block_here(|| self.read_exact_at(&mut buffer[bytes..], offset + bytes as u64))
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
