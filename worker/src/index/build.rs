@@ -57,8 +57,9 @@ const UNLOCKED_CHUNK_ROWS: usize = 4_096;
 const CHUNKS_AT_ONCE: usize = 3;
 /// The log is synced in the background after so many chunks, which leaves little for the end.
 const CHUNKS_PER_SYNC: usize = 12;
-/// Partitions that are built at once: one is read while the entries of another are written.
-const PARTITIONS_AT_ONCE: usize = 2;
+/// So many partitions are built at once, or more if their spans leave cores idle: one is read while
+/// the entries of another are written.
+const PARTITIONS_AT_ONCE_MIN: usize = 2;
 
 /// The rows that were seen, or the duplicate that has ended the work.
 type Built = std::result::Result<u64, WriteOutcome>;
@@ -138,7 +139,8 @@ impl Core {
             .map(|sources| Build { sources: sources.into(), ..build.clone() })
             .collect();
         let partitions = stream::iter(builds).map(Build::run);
-        let (mut partitions, mut rows) = (partitions.buffer_unordered(PARTITIONS_AT_ONCE), 0);
+        let at_once = PARTITIONS_AT_ONCE_MIN.max(common::tasks::threads() / scan::SPANS_MAX);
+        let (mut partitions, mut rows) = (partitions.buffer_unordered(at_once), 0);
         while let Some(built) = partitions.next().await {
             match built? {
                 Ok(more) => rows += more,

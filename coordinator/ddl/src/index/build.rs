@@ -22,6 +22,8 @@ use executor::inner_queries::has_row;
 use executor::locks::lock_rows::try_lock_keys;
 use executor::session::SessionState;
 use executor::session::definer::{AsOwner, is_superuser_job};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use rpc::worker_api::{
     FoundRow, GetRequest, LockMode, LockWait, LockedRow, PartitionRef, Precondition, ReadAt,
     ReadContext, WaitLimit,
@@ -244,20 +246,15 @@ async fn entries(
         IndexScope::Local if index.is_vector() => {
             // It has no entries, but its expressions must not fail for any row.
             if index.computations().next().is_some() {
-                for group in owners(&state, [table.storage]) {
-                    _ = session.coordinator.leader(group)?.build_index(version, oid).await?;
-                }
+                build_in_groups(session, version, oid, owners(&state, [table.storage])).await?;
             }
             graphs::await_built(session, version, &table, &index).await
         }
         IndexScope::Local => {
-            for group in owners(&state, [table.storage]) {
-                match session.coordinator.leader(group)?.build_index(version, oid).await? {
-                    Ok(rows) => progress::advance(session, progress::BUILDING, rows),
-                    Err(_) => return Err(not_unique(session, &state, &table, &index).await),
-                }
+            match build_in_groups(session, version, oid, owners(&state, [table.storage])).await? {
+                true => Ok(()),
+                false => Err(not_unique(session, &state, &table, &index).await),
             }
-            Ok(())
         }
         IndexScope::Global { maintenance: Maintenance::Sync, .. } => {
             let groups: Vec<_> =
@@ -265,12 +262,9 @@ async fn entries(
             let (&[group], false) = (groups.as_slice(), index.calls_routines()) else {
                 return sync_entries(session, &state, &table, &index).await;
             };
-            match session.coordinator.leader(group)?.build_index(version, oid).await? {
-                Ok(rows) => {
-                    progress::advance(session, progress::BUILDING, rows);
-                    Ok(())
-                }
-                Err(_) => Err(not_unique(session, &state, &table, &index).await),
+            match build_in_groups(session, version, oid, [group]).await? {
+                true => Ok(()),
+                false => Err(not_unique(session, &state, &table, &index).await),
             }
         }
         IndexScope::Global { maintenance: Maintenance::Async, .. } => {
@@ -278,6 +272,29 @@ async fn entries(
             transactional_build::check_rows(session, &state, &table, &index).await
         }
     }
+}
+
+/// Has groups write their entries at the same time. Returns false if one has met a duplicate. It
+/// waits for all of them, so that none writes entries of an index that is being dropped.
+async fn build_in_groups(
+    session: &mut SessionState,
+    version: CatalogVersion,
+    oid: Oid,
+    groups: impl IntoIterator<Item = GroupId>,
+) -> Result<bool, Report> {
+    let leaders = groups.into_iter().map(|group| session.coordinator.leader(group));
+    let leaders = leaders.collect::<Result<Vec<_>, _>>()?;
+    let mut builds: FuturesUnordered<_> =
+        leaders.iter().map(|leader| leader.build_index(version, oid)).collect();
+    let mut outcome = Ok(true);
+    while let Some(built) = builds.next().await {
+        if let Ok(Ok(rows)) = built {
+            progress::advance(session, progress::BUILDING, rows);
+        } else if matches!(outcome, Ok(true)) {
+            outcome = built.map(|_| false);
+        }
+    }
+    outcome
 }
 
 /// Names a duplicated key, as PostgreSQL does. The key is found by reading the rows.

@@ -28,9 +28,6 @@ use crate::access::paths::GroupPieces;
 use crate::distributed::scatter::Target;
 use crate::scan::{AccessPath, ScanColumn, ScanPiece};
 
-/// Streams that one group is asked for, at most: one for each core of a small machine.
-const STREAMS_MAX: usize = 4;
-
 /// A stream: a group and a number there.
 pub type Slot = (GroupId, usize);
 
@@ -135,8 +132,8 @@ impl Layout {
     }
 }
 
-/// Deals each group's pieces to streams, which run at the same time. The pieces of one stream are
-/// in key order.
+/// Deals each group's pieces to streams, which run at the same time: at most one for each core. The
+/// pieces of one stream are in key order.
 pub fn streams(
     groups: &[GroupPieces],
     map: &PartitionMap,
@@ -151,7 +148,7 @@ pub fn streams(
     }
     let mut assigned: BTreeMap<Slot, Vec<ScanPiece>> = BTreeMap::new();
     for GroupPieces { group, pieces } in groups {
-        let count = counts.get(group).copied().unwrap_or(1).min(cores).clamp(1, STREAMS_MAX);
+        let count = counts.get(group).copied().unwrap_or(1).min(cores).max(1);
         for piece in pieces {
             let position = positions.get(&piece.partition.id).copied().unwrap_or(0);
             assigned.entry((*group, position % count)).or_default().push(piece.clone());

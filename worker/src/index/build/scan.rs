@@ -14,7 +14,7 @@ use crate::index::entries::PARTITION_PREFIX;
 use crate::read::{after, first_key, middle, read};
 
 /// Spans that are read at once, each by a thread. A power of two.
-const SPANS_MAX: usize = 4;
+pub(super) const SPANS_MAX: usize = 4;
 /// Rows of a run, whether they have entries or not.
 const RUN_ROWS: u64 = 1 << 22;
 
