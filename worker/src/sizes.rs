@@ -1,7 +1,8 @@
 //! How many rows and bytes each partition has, for the planner, the balancer and the catalog.
 //!
-//! A partition is counted by a scan when a caller first asks, and every commit adds its difference
-//! from then on. A write that did not read what it replaced cannot compute its difference; when
+//! A partition is counted when a caller first asks: by a scan if its relation is small, and else
+//! from the summaries of its table files and a sample. Every commit adds its difference from then
+//! on. A write that did not read what it replaced cannot compute its difference; when
 //! such writes have become many, the partition is counted again. A count is an estimate: changes
 //! that are committed while it runs may be counted once, twice or not at all. They count as
 //! uncertain writes too, however late their difference is added.
@@ -21,6 +22,7 @@ use catalog::state::CatalogState;
 use common::ids::{PartitionId, RelationId, Timestamp};
 use parking_lot::Mutex;
 use rpc::worker_api::PartitionSize;
+use tokio::sync::{Notify, Semaphore};
 
 /// Fewer rows are so cheap to count that any uncertain write has them counted again.
 const SMALL_ROWS: u64 = 4_096;
@@ -84,10 +86,19 @@ struct Counted {
 }
 
 /// The sizes that callers have asked for.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Sizes {
     known: Mutex<HashMap<PartitionId, KnownPartition>>,
-    count_ended: tokio::sync::Notify,
+    count_ended: Notify,
+    /// One for each count that may run at a time.
+    turns: Semaphore,
+}
+
+impl Default for Sizes {
+    fn default() -> Self {
+        let turns = Semaphore::new(common::tasks::threads());
+        Self { known: Mutex::default(), count_ended: Notify::new(), turns }
+    }
 }
 
 impl Sizes {

@@ -263,12 +263,68 @@ impl BatchBuilder {
         Ok(())
     }
 
+    /// Takes so many rows column by column. `fill` is given the position of each wanted column in
+    /// the stored row, and must add one value for each row.
+    #[inline]
+    pub fn append_columns(
+        &mut self,
+        rows: usize,
+        mut fill: impl FnMut(usize, ColumnSink<'_>) -> Result<(), RowError>,
+    ) -> Result<(), RowError> {
+        for (position, (_, target)) in self.steps.iter().enumerate() {
+            if let Some(target) = target {
+                fill(position, ColumnSink(&mut self.builders[*target]))?;
+            }
+        }
+        self.rows += rows;
+        Ok(())
+    }
+
     /// The rows as a batch.
     pub fn finish(&mut self) -> Result<RecordBatch, ArrowError> {
         let columns = self.builders.iter_mut().map(|(.., c)| c.finish()).collect();
         let options =
             RecordBatchOptions::new().with_row_count(Some(std::mem::take(&mut self.rows)));
         RecordBatch::try_new_with_options(Arc::clone(&self.schema), columns, &options)
+    }
+}
+
+/// One column of a [`BatchBuilder`].
+pub struct ColumnSink<'a>(&'a mut (SqlType, Datum, Column));
+
+impl ColumnSink<'_> {
+    /// Adds a value in its stored form, or NULL.
+    #[inline]
+    pub fn append(&mut self, stored: Option<&[u8]>) -> Result<(), RowError> {
+        let (.., column) = self.0;
+        let Some(stored) = stored else {
+            column.append_null();
+            return Ok(());
+        };
+        column.append_stored(stored)
+    }
+
+    /// Adds the value of a row that lacks the column.
+    pub fn append_missing(&mut self) -> Result<(), RowError> {
+        let (ty, missing, column) = self.0;
+        append_datum(column, *ty, missing)
+    }
+
+    /// Adds values whose stored forms are these signed integers. It returns false and adds nothing
+    /// unless the column's values are integers.
+    pub fn append_integers(&mut self, integers: &[i64]) -> bool {
+        let each = integers.iter().copied();
+        match &mut self.0.2 {
+            Column::Int8(b) => b.append_slice(integers),
+            Column::Time(b) => b.append_slice(integers),
+            Column::Timestamp(b) => b.append_slice(integers),
+            Column::Int2(b) => each.for_each(|it| b.append_value(it as i16)),
+            Column::Int4(b) => each.for_each(|it| b.append_value(it as i32)),
+            Column::Date(b) => each.for_each(|it| b.append_value(it as i32)),
+            Column::Unscaled(b) => each.for_each(|it| b.append_value(it.into())),
+            _ => return false,
+        }
+        true
     }
 }
 

@@ -599,6 +599,9 @@ pub struct PartitionSize {
     /// The rows that commits have written since this leader was first asked. Since protocol 7.
     #[serde(default)]
     pub writes: u64,
+    /// The space of all its versions in table files and memtables. Since protocol 17.
+    #[serde(default)]
+    pub stored_bytes: Option<u64>,
 }
 
 /// What an operator asks of a group's disk.

@@ -134,9 +134,11 @@ impl Sizes {
 
     /// The size of a relation; `None` when a part of it is unknown.
     pub(super) fn estimate(&self, state: &CatalogState, relation: &Listed<'_>) -> Option<Estimate> {
-        let of = |size: PartitionSize| Estimate {
-            rows: Some(size.rows.saturating_add_signed(size.uncommitted_rows)),
-            blocks: (size.bytes + size.uncommitted_bytes).div_ceil(BLOCK_BYTES),
+        let of = |size: PartitionSize| {
+            let rows = size.rows.saturating_add_signed(size.uncommitted_rows);
+            // Clients that copy a table by ranges of `ctid` read no more blocks than this.
+            let blocks = stored_bytes(size).div_ceil(BLOCK_BYTES).max(rows.min(1));
+            Estimate { rows: Some(rows), blocks }
         };
         let of_table = |table: &Table| self.relation(state, table.storage).map(of);
         Some(match relation {
@@ -202,8 +204,14 @@ fn total(sizes: impl Iterator<Item = Option<PartitionSize>>) -> Option<Partition
         total.bytes += size.bytes;
         total.uncommitted_rows += size.uncommitted_rows;
         total.uncommitted_bytes += size.uncommitted_bytes;
+        *total.stored_bytes.get_or_insert_default() += stored_bytes(size);
     }
     Some(total)
+}
+
+/// A worker of an earlier release reports only the size of the rows.
+fn stored_bytes(size: PartitionSize) -> u64 {
+    size.stored_bytes.unwrap_or(size.bytes + size.uncommitted_bytes)
 }
 
 /// How far the asynchronous indexes are, from all leaders that answer.

@@ -6,6 +6,7 @@
 //!   a logical plan, and becomes a union of scans once the filters are known. `partition_pruning`
 //!   leaves out the partitions whose bounds exclude all rows.
 
+mod bounds;
 pub mod constraints;
 pub mod partition_pruning;
 pub mod paths;

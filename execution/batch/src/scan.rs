@@ -80,6 +80,18 @@ pub struct ScanSpec {
     pub merge: Vec<MergeColumn>,
     /// At most this many rows for each stream.
     pub limit: Option<usize>,
+    /// Rows outside of these may be left out. A worker before protocol 17 cannot read them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bounds: Vec<ScanBounds>,
+}
+
+/// The values that are wanted in a column which is stored as an integer. NULL is none of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScanBounds {
+    /// Position in the stored row.
+    pub column: usize,
+    pub least: i64,
+    pub greatest: i64,
 }
 
 impl ScanSpec {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use catalog::objects::rebalancing::RetiredPartition;
 use catalog::state::CatalogState;
 use common::fail_point;
-use common::ids::{CatalogVersion, PartitionId, RelationId, Timestamp};
+use common::ids::{CatalogVersion, PartitionId, RelationId};
 use partition::range::{KeyRange, normalise};
 use rpc::handover_api::{FeedMark, HandoverReply};
 use storage::{Frame, Record};
@@ -23,11 +23,10 @@ use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::index::entries::partition_prefix;
 use crate::index::feed_log::import_marker;
+use crate::sizes::sample::spread_keys;
 
 /// Between looks at the index feeds that are still writing.
 const FEEDS_POLL: Duration = Duration::from_millis(1);
-/// A sample has at least so many keys, if there are that many, and at most twice as many.
-const SAMPLE_KEYS: usize = 128;
 
 impl Core {
     /// Appends what `work` finds for the newest state, with the floor and a seal; answers whether
@@ -187,25 +186,7 @@ impl Core {
             .into_iter()
             .find(|owned| owned.id == id)
             .ok_or(WorkerError::StaleMap)?;
-        // Each key with the bytes before it.
-        let (mut keys, mut bytes, mut step) = (Vec::<(usize, Bytes)>::new(), 0, 1);
-        let mut from = Some(partition.range.lo.clone());
-        while let Some(lo) = from {
-            let rows = self.rows(relation, &partition, lo, Timestamp::MAX).await?;
-            for (key, _, row) in rows.rows {
-                let size = key.len() + row.len();
-                if keys.last().is_none_or(|(before, _)| bytes / step > before / step) {
-                    keys.push((bytes, key));
-                }
-                while keys.len() > 2 * SAMPLE_KEYS {
-                    step *= 2;
-                    keys.dedup_by_key(|(before, _)| *before / step);
-                }
-                bytes += size;
-            }
-            from = rows.next;
-        }
-        Ok(HandoverReply::Sample(keys.into_iter().map(|(_, key)| key).collect()))
+        spread_keys(self, relation, &partition).await.map(HandoverReply::Sample)
     }
 }
 

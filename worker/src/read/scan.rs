@@ -32,7 +32,7 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::TryStreamExt;
 use partition::range::{KeyRange, successor};
 use rpc::worker_api::{BatchStream, FragmentRequest, ReadContext, RowsRead};
-use storage::{Progress, ScanEnd, ScanRange, View};
+use storage::{ColumnBounds, Progress, ScanEnd, ScanRange, View};
 
 use self::blocks::{Blocks, Keys, Stalled};
 use self::columns::Columns;
@@ -97,6 +97,10 @@ impl StorageScan {
             })
         };
         let (mut cursors, mut is_whole) = (VecDeque::with_capacity(pieces.len()), index.is_none());
+        let wanted = spec.bounds.iter().filter(|bounds| bounds.column < spec.row_types.len());
+        let wanted: Arc<[_]> = wanted
+            .map(|it| ColumnBounds { column: it.column, numbers: it.least..=it.greatest })
+            .collect();
         for piece in pieces {
             self.core.check_scanned(&state, spec.storage, piece.partition, &context)?;
             let partition = piece.partition.id;
@@ -115,8 +119,9 @@ impl StorageScan {
             );
             is_whole &= whole(&piece.lo, &piece.hi);
             let partitions = bounds.as_ref().map_or(1, |bounds| bounds.len());
-            let cursor =
+            let mut cursor =
                 PieceCursor::new(piece, &spec.access, whole(&piece.lo, &piece.hi), partitions);
+            cursor.progress = cursor.progress.within(Arc::clone(&wanted));
             if spec.reverse { cursors.push_front(cursor) } else { cursors.push_back(cursor) }
         }
         let ranges = pieces.iter().map(|piece| stored_bounds(piece, index.is_some()));

@@ -1,5 +1,5 @@
-//! Answers requests for partition sizes, and counts a partition by a scan when its size is unknown
-//! or too uncertain.
+//! Answers requests for partition sizes, and counts a partition when its size is unknown or too
+//! uncertain.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,15 +9,19 @@ use catalog::objects::IndexState;
 use catalog::state::CatalogState;
 use common::ids::{PartitionId, RelationId};
 use rpc::worker_api::PartitionSize;
-use storage::TransactionState;
+use storage::{SampledRow, Sampling, ScanRange, TransactionState};
 
 use super::walk::walk;
 use super::{Counted, SMALL_ROWS, SizeChange};
 use crate::core::{Core, OwnedPartition};
 use crate::index::entries::with_prefix;
+use crate::read::read;
 
-/// How long an asker waits for a first count before it gets what has been counted so far.
+/// How long an asker waits for a first count before it gets a size of zero.
 const FIRST_COUNT_WAIT: Duration = Duration::from_millis(1_500);
+
+/// So many rows of a large partition are read where its table files overlap or have dead versions.
+const SAMPLED_ROWS: usize = 400;
 
 /// Counting again takes at most this part of the time.
 const PAUSE_FACTOR: u32 = 20;
@@ -35,7 +39,7 @@ pub(crate) async fn sizes(
     let deadline = tokio::time::Instant::now() + FIRST_COUNT_WAIT;
     // Another asker's count may miss a commit that this one knows of, and is then repeated.
     let _late = tokio::time::timeout_at(deadline, await_counts(core, &found)).await;
-    for (counted, owned) in located.into_iter().flatten() {
+    for (counted, owned) in located.iter().flatten().cloned() {
         if core.sizes.claim(counted, core.clock.monotonic()) {
             let core = Arc::clone(core);
             common::tasks::spawn("count", async move {
@@ -44,7 +48,7 @@ pub(crate) async fn sizes(
             });
         }
     }
-    // Not in time: what has been counted so far is answered.
+    let stored = stored_bytes(core, located).await;
     let _late = tokio::time::timeout_at(deadline, await_counts(core, &found)).await;
     let uncommitted = uncommitted(core);
     let size = |counted: Counted| {
@@ -54,7 +58,24 @@ pub(crate) async fn sizes(
         let committed = core.sizes.update(counted, |known| known.size);
         PartitionSize { uncommitted_rows, uncommitted_bytes, ..committed }
     };
-    found.into_iter().map(|counted| counted.map(size).unwrap_or_default()).collect()
+    let sizes = found.into_iter().map(|counted| counted.map(size).unwrap_or_default());
+    let stored = stored.into_iter().chain(std::iter::repeat(None));
+    sizes.zip(stored).map(|(size, stored_bytes)| PartitionSize { stored_bytes, ..size }).collect()
+}
+
+/// The space that each takes, unless the index of a table file cannot be read.
+async fn stored_bytes(
+    core: &Arc<Core>,
+    located: Vec<Option<(Counted, OwnedPartition)>>,
+) -> Vec<Option<u64>> {
+    let engine = Arc::clone(&core.engine);
+    let of_one = move |(counted, OwnedPartition { shard, range, .. }): (Counted, _)| {
+        let relation = counted.local_index.unwrap_or(counted.relation);
+        let range = ScanRange { relation, lo: &range.lo, hi: range.hi.as_deref(), reverse: false };
+        engine.view(shard).stored_bytes(range).ok()
+    };
+    let of_all = move || Ok(located.into_iter().map(|own| own.and_then(&of_one)).collect());
+    read(false, of_all).await.unwrap_or_default()
 }
 
 /// Waits for the counts that have begun within the last [`FIRST_COUNT_WAIT`].
@@ -119,40 +140,26 @@ fn uncommitted(core: &Core) -> HashMap<PartitionId, SizeChange> {
 }
 
 async fn count(core: Arc<Core>, counted: Counted, partition: OwnedPartition) {
+    let _turn = core.sizes.turns.acquire().await;
     let began = core.clock.monotonic();
-    let first = core.sizes.update(counted, |known| {
-        known.uncertain = 0;
-        !known.complete
-    });
+    core.sizes.update(counted, |known| known.uncertain = 0);
     let space = counted.local_index.unwrap_or(counted.relation);
-    let add = |size: &mut PartitionSize, key: &[u8], row: &[u8]| {
-        size.rows += 1;
-        size.bytes += (key.len() + row.len()) as u64;
+    let add = |(rows, bytes): &mut (f64, f64), row: SampledRow<'_>| {
+        (*rows, *bytes) = (*rows + row.rows, *bytes + row.bytes);
     };
-    let publish = |size: &PartitionSize| {
-        core.sizes.update(counted, |known| {
-            (known.size.rows, known.size.bytes) = (size.rows, size.bytes);
-        });
-    };
-    let progress = |size: &PartitionSize| {
-        if first {
-            publish(size);
-        }
-    };
-    let size = match walk(&core, (space, &partition), PartitionSize::default(), add, progress).await
-    {
-        Ok(size) => size,
+    let sampling = Sampling::Sums(SAMPLED_ROWS);
+    let (rows, bytes) = match walk(&core, (space, &partition), sampling, (0.0, 0.0), add).await {
+        Ok((rows, bytes)) => (rows.round() as u64, bytes.round() as u64),
         Err(error) => {
             tracing::warn!(%error, partition = %partition.id, "a partition could not be counted");
             core.sizes.update(counted, |known| known.size.is_counting = false);
             return;
         }
     };
-    publish(&size);
     let (now, counted_up_to) = (core.clock.monotonic(), core.engine.last_timestamp());
-    let pause = if size.rows < SMALL_ROWS { 0 } else { PAUSE_FACTOR };
+    let pause = if rows < SMALL_ROWS { 0 } else { PAUSE_FACTOR };
     core.sizes.update(counted, |known| {
-        known.size.is_counting = false;
+        (known.size.rows, known.size.bytes, known.size.is_counting) = (rows, bytes, false);
         (known.complete, known.counted_up_to) = (true, counted_up_to);
         known.next = now + now.saturating_sub(began) * pause;
     });

@@ -1,34 +1,42 @@
-//! Visits the committed rows of a partition in chunks, each on a thread that may block and in a
-//! view of its own.
+//! Visits the committed rows of a partition: all of a small relation, and a sample of a large one.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use common::ids::{RelationId, Timestamp};
-use storage::{ScanEnd, ScanRange};
+use storage::{SampledRow, Sampling, ScanEnd, ScanRange};
 
 use crate::core::{Core, OwnedPartition};
 use crate::error::Result;
 use crate::read::{after, read};
 
 const CHUNK_ROWS: usize = 16_384;
+/// A relation whose table files in a shard have more versions or bytes is sampled.
+const SCANNED_VERSIONS_MAX: u64 = 250_000;
+const SCANNED_BYTES_MAX: u64 = 32 << 20;
 
-/// Adds each key and row to `sum` with `visit`, and shows it to `progress` after each chunk.
-pub(super) async fn walk<T: Send + 'static>(
+/// Adds rows to `sum` with `visit`, in the order of their keys, on threads that may block.
+pub(crate) async fn walk<T: Send + 'static>(
     core: &Arc<Core>,
     (relation, partition): (RelationId, &OwnedPartition),
+    sampling: Sampling,
     mut sum: T,
-    visit: fn(&mut T, &[u8], &[u8]),
-    progress: impl Fn(&T) + Send,
+    visit: fn(&mut T, SampledRow<'_>),
 ) -> Result<T> {
     let mut lo = partition.range.lo.clone();
+    let (versions, bytes) = core.engine.view(partition.shard).flushed(relation);
+    let is_large = versions > SCANNED_VERSIONS_MAX || bytes > SCANNED_BYTES_MAX;
     loop {
         let (view, hi) = (core.engine.view(partition.shard), partition.range.hi.clone());
         let chunk = move || {
             let range = ScanRange { relation, lo: &lo, hi: hi.as_deref(), reverse: false };
+            if is_large {
+                view.sample(range, sampling, &mut |row| visit(&mut sum, row))?;
+                return Ok((sum, lo, ScanEnd::Done));
+            }
             let (mut rows, mut last) = (0, Vec::new());
             let end = view.scan(range, Timestamp::MAX, None, &mut |key, _, row| {
-                visit(&mut sum, key, row);
+                visit(&mut sum, SampledRow::new(key, row, 1.0));
                 key.clone_into(&mut last);
                 rows += 1;
                 if rows < CHUNK_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -39,7 +47,7 @@ pub(super) async fn walk<T: Send + 'static>(
         (sum, lo, end) = read(false, chunk).await?;
         match end {
             ScanEnd::Done => return Ok(sum),
-            ScanEnd::Stopped => progress(&sum),
+            ScanEnd::Stopped => {}
             // Its client may have been answered already.
             ScanEnd::Undecided(transaction) => core.resolve(transaction).await?,
         }

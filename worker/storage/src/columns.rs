@@ -9,6 +9,7 @@ use common::datum::Datum;
 use common::ids::Timestamp;
 use common::row::RowError;
 use common::types::SqlType;
+use table_files::PlainRows;
 
 /// A builder has room for so many rows at first.
 const FIRST_ROWS: usize = 1_024;
@@ -58,6 +59,10 @@ pub struct RowColumns {
     keys: Option<BinaryBuilder>,
     versions: Option<UInt64Builder>,
     xmins: Option<UInt32Builder>,
+    stored_bytes: usize,
+    /// Buffers for the values of a table file.
+    numbers: Vec<i64>,
+    value: Vec<u8>,
 }
 
 impl std::fmt::Debug for RowColumns {
@@ -93,7 +98,8 @@ impl RowColumns {
         let keys = layout.columns.contains(&RowColumn::Key).then(BinaryBuilder::new);
         let versions = layout.columns.contains(&RowColumn::Version).then(UInt64Builder::new);
         let xmins = layout.columns.contains(&RowColumn::Xmin).then(UInt32Builder::new);
-        Self { columns: layout.columns.clone(), positions, stored, keys, versions, xmins }
+        let (columns, numbers, value) = (layout.columns.clone(), Vec::new(), Vec::new());
+        Self { columns, positions, stored, keys, versions, xmins, stored_bytes: 0, numbers, value }
     }
 
     /// Rows collected since the last [`Self::finish`].
@@ -101,10 +107,16 @@ impl RowColumns {
         self.stored.len()
     }
 
+    /// About how many bytes of values it has ever taken, apart from integers in columns.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.stored_bytes
+    }
+
     /// Takes a row.
     #[inline]
     pub fn append(&mut self, key: &[u8], version: Timestamp, row: &[u8]) -> Result<(), RowError> {
         self.stored.append(row)?;
+        self.stored_bytes += row.len();
         if let Some(keys) = &mut self.keys {
             keys.append_value(key);
         }
@@ -113,6 +125,44 @@ impl RowColumns {
         }
         if let Some(xmins) = &mut self.xmins {
             xmins.append_value(common::row::xmin(row, version.0));
+        }
+        Ok(())
+    }
+
+    /// Whether it can take rows without their stored form.
+    pub(crate) fn takes_columns(&self) -> bool {
+        self.xmins.is_none()
+    }
+
+    /// Takes rows of a table file. `key` gives the key of each by its index among them.
+    #[inline]
+    pub(crate) fn append_plain<'k>(
+        &mut self,
+        plain: &PlainRows<'_>,
+        key: impl Fn(usize) -> &'k [u8],
+        versions: &[u64],
+    ) -> Result<(), RowError> {
+        let (rows, numbers, value) = (&plain.rows, &mut self.numbers, &mut self.value);
+        self.stored.append_columns(rows.len(), |position, mut sink| {
+            let Some(column) = plain.column(position) else {
+                return rows.clone().try_for_each(|_| sink.append_missing());
+            };
+            numbers.clear();
+            if column.append_numbers(rows.clone(), numbers) && sink.append_integers(numbers) {
+                return Ok(());
+            }
+            rows.clone().try_for_each(|row| {
+                value.clear();
+                let has_value = column.append(row, || key(row - rows.start), value);
+                self.stored_bytes += value.len();
+                sink.append(has_value.then_some(value))
+            })
+        })?;
+        if let Some(keys) = &mut self.keys {
+            (0..rows.len()).for_each(|index| keys.append_value(key(index)));
+        }
+        if let Some(own) = &mut self.versions {
+            own.append_slice(versions);
         }
         Ok(())
     }

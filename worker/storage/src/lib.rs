@@ -99,8 +99,9 @@ pub use engine::{
 pub use error::StorageError;
 pub use record::{Change, Frame, Record, TransactionState};
 pub use snapshot::{Export, Import};
-pub use table_files::{KeyPart, KeyParts, Shape, Width};
+pub use table_files::{ColumnBounds, KeyPart, KeyParts, Shape, Width};
 pub use transactions::UndecidedPrepares;
 pub use view::{
-    ColumnVisitor, History, Piece, Progress, ReadOutcome, ScanEnd, ScanRange, View, Visitor,
+    ColumnVisitor, History, Piece, Progress, ReadOutcome, SampledRow, Sampling, ScanEnd, ScanRange,
+    View, Visitor,
 };

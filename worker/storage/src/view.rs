@@ -18,12 +18,14 @@ use crate::transactions::{Outcome, TransactionTable, Undone};
 use crate::tree::{Leaf, Position, Seek};
 use crate::version::compare_keys;
 
+mod bounds;
 mod changes;
 mod column_block;
 mod columns;
 mod get;
 mod merge;
 mod scan;
+mod sizes;
 mod skip;
 mod stream;
 #[cfg(test)]
@@ -31,6 +33,7 @@ mod tests;
 mod versions;
 
 pub use columns::{ColumnVisitor, Piece, Progress};
+pub use sizes::{SampledRow, Sampling};
 pub use versions::History;
 
 /// What a point get finds.

@@ -13,6 +13,7 @@
 //! Parsing checks lengths, and no access panics. A chunk that passes its checksum and is wrong all
 //! the same gives arbitrary values.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -104,7 +105,6 @@ impl<'a> ChunkBuilder<'a> {
 #[derive(Debug)]
 pub struct Column {
     width: Width,
-    rows: usize,
     /// The bitmap of the rows that have a value, if some have and some have not.
     present: Option<Bytes>,
     values: Values,
@@ -128,7 +128,7 @@ impl Column {
         let input = &mut Input::new(chunk);
         let present = match input.byte()? {
             ALL_ROWS => None,
-            NO_ROWS => return Ok(Self { width, rows, present: None, values: Values::None }),
+            NO_ROWS => return Ok(Self { width, present: None, values: Values::None }),
             SOME_ROWS => Some(input.take(rows.div_ceil(8))?),
             _ => return Err(FileError::Malformed("unknown kind of NULLs")),
         };
@@ -139,28 +139,20 @@ impl Column {
             KEY_ENDS => Values::KeyEnds(Numbers::parse(input, count)?),
             _ => return Err(FileError::Malformed("unknown encoding of a column")),
         };
-        Ok(Self { width, rows, present, values })
+        Ok(Self { width, present, values })
     }
 
     /// Whether a row has no value.
-    pub fn is_null(&self, row: usize) -> bool {
+    fn is_null(&self, row: usize) -> bool {
         let lacks = |bitmap: &Bytes| bitmap.get(row / 8).is_none_or(|it| it >> (row % 8) & 1 == 0);
         matches!(self.values, Values::None) || self.present.as_ref().is_some_and(lacks)
     }
 
-    /// Appends a number for each row, with 0 for NULL. It returns false and appends nothing unless
-    /// the values are stored as numbers, as those of up to 8 bytes and short decimals are.
-    pub fn append_numbers(&self, out: &mut Vec<i64>) -> bool {
-        match (&self.values, &self.present) {
-            (Values::None, _) => out.resize(out.len() + self.rows, 0),
-            (Values::Numbers(numbers), None) => numbers.append_all(self.rows, out),
-            (Values::Numbers(numbers), Some(_)) => {
-                let mut values = (0..).map(|index| numbers.get(index));
-                let of_row = |row| if self.is_null(row) { None } else { values.next() };
-                out.extend((0..self.rows).map(of_row).map(Option::unwrap_or_default));
-            }
-            (Values::Strings(_) | Values::KeyEnds(_), _) => return false,
-        }
+    /// Appends a number for each of some rows. It returns false and appends nothing unless the block
+    /// has no NULL, and stores numbers, as it does for values of up to 8 bytes and short decimals.
+    pub fn append_numbers(&self, rows: Range<usize>, out: &mut Vec<i64>) -> bool {
+        let (Values::Numbers(numbers), None) = (&self.values, &self.present) else { return false };
+        out.extend(rows.map(|row| numbers.get(row)));
         true
     }
 

@@ -38,17 +38,17 @@ mod cursor;
 mod filter;
 mod index;
 pub(crate) mod page;
-mod scan;
 mod summary;
+mod survey;
 mod writer;
 
 pub use blocks::Access;
 pub(crate) use cursor::FileCursor;
-pub use cursor::Projection;
+pub use cursor::{PlainRows, Projection};
 use index::{IndexPage, Root};
 use page::{Footer, Section};
-pub use scan::{ColumnBounds, ColumnScan};
 pub use summary::FileSummary;
+pub use survey::ColumnBounds;
 pub use writer::{FileOptions, FileWriter};
 
 /// Where the bytes of a file are.

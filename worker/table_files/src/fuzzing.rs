@@ -7,8 +7,8 @@ use common::ids::{Timestamp, TransactionId};
 
 use crate::error::Result;
 use crate::{
-    Access, Chores, Fate, File, FileId, FileOptions, FileWriter, KeyPart, KeyParts, KeySpan,
-    MergePolicy, PageCache, Retention, Runs, Shape, Stamp, Version, Width,
+    Access, Chores, ColumnBounds, Fate, File, FileId, FileOptions, FileWriter, KeyPart, KeyParts,
+    KeySpan, MergePolicy, PageCache, Projection, Retention, Runs, Shape, Stamp, Version, Width,
 };
 
 const ID: FileId = FileId(7);
@@ -114,16 +114,9 @@ fn read(file: &Arc<File>) -> Result<()> {
     for key in (0..100).step_by(9) {
         drop(runs.find(&[key; 16], Timestamp::MAX, |stamp| stamp.tag.is_none(), |_| ()));
     }
-    drop(file.scan_columns(&[][..]..&[0xff][..], &[], |mut scan| {
-        for position in 0..WIDTHS.len() {
-            let Some(column) = scan.column(position)? else { continue };
-            column.append_numbers(&mut Vec::new());
-            for row in scan.rows().take(VERSIONS_MAX) {
-                column.append(row, || scan.key(row), &mut Vec::new());
-            }
-        }
-        Ok(true)
-    }));
+    drop(read_columns(&runs));
+    drop(runs.sample(KeySpan { lo: &[20], hi: Some(&[60]) }, (10, false), |_| true));
+    drop(runs.next_within(&[20], &WIDTHS, &[ColumnBounds { column: 0, numbers: 0..=9 }]));
     let narrowed = runs.without(KeySpan { lo: &[20], hi: Some(&[30]) });
     drop(clean(&narrowed.with_flush(vec![Arc::clone(file)])));
     for (reverse, access) in [(false, Access::Sequential), (true, Access::Random)] {
@@ -133,6 +126,24 @@ fn read(file: &Arc<File>) -> Result<()> {
                 break;
             }
             cursor.version()?;
+        }
+    }
+    Ok(())
+}
+
+fn read_columns(runs: &Runs) -> Result<()> {
+    let projection = Projection { columns: WIDTHS.iter().map(|width| (*width, true)).collect() };
+    let mut cursor = runs.cursor(KeySpan::ALL, false, Access::Once)?.projected(&projection);
+    for _ in 0..VERSIONS_MAX {
+        if !cursor.step()? {
+            break;
+        }
+        let Some(plain) = cursor.plain_rows(|_, _| true)? else { continue };
+        for column in (0..WIDTHS.len()).filter_map(|column| plain.column(column)) {
+            column.append_numbers(plain.rows.clone(), &mut Vec::new());
+            for row in plain.rows.clone() {
+                column.append(row, || [0; 16], &mut Vec::new());
+            }
         }
     }
     Ok(())

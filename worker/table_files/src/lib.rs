@@ -19,9 +19,9 @@
 //! | --- | --- |
 //! | `chunk`, `codec` | the encodings of one column in one block; integers of variable length |
 //! | `shape`, `rows`, `block` | a relation's columns and the parts of its keys; a row as cells and back; a block of versions |
-//! | `file` | the layout of a file, its writer, its index and filter, cursors and column scans |
+//! | `file` | the layout of a file, its writer, its index and filter, and cursors |
 //! | `cache` | the pages that all files keep in memory under one budget |
-//! | `runs` | slices and runs, reads across them, the choice of merges, and what a merge keeps |
+//! | `runs` | slices and runs, reads across them, samples, the choice of merges, and what a merge keeps |
 
 mod block;
 mod cache;
@@ -41,13 +41,12 @@ pub use cache::PageCache;
 pub use chunk::Column;
 pub use error::FileError;
 pub use file::{
-    Access, ColumnBounds, ColumnScan, File, FileOptions, FileSummary, FileWriter, Projection,
-    Source,
+    Access, ColumnBounds, File, FileOptions, FileSummary, FileWriter, PlainRows, Projection, Source,
 };
 pub use file_id::FileId;
 pub use rows::Width;
 pub use runs::{
-    Chores, Fate, KeySpan, Merge, MergePolicy, Retention, Rewrite, Runs, RunsCursor, Slice,
+    Chores, Fate, KeySpan, Merge, MergePolicy, Retention, Rewrite, Runs, RunsCursor, Sample, Slice,
     VersionFilter,
 };
 pub use shape::{KeyPart, KeyParts, Shape};

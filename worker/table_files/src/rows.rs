@@ -105,6 +105,16 @@ pub(crate) fn split<'a>(
     Some((header, row.strip_prefix(buffer.as_slice())?))
 }
 
+/// One cell of a row of these columns; `None` if the row lacks it, and `Some(None)` for NULL.
+pub(crate) fn cell<'a>(row: &'a [u8], widths: &[Width], column: usize) -> Option<Option<&'a [u8]>> {
+    let (mut reader, mut cell) = (RowReader::new(row).ok()?, None);
+    for width in widths.get(..=column)? {
+        let bytes = if let Width::Fixed(bytes) = width { Some(*bytes) } else { None };
+        cell = reader.next_bytes(bytes).ok()??;
+    }
+    Some(cell)
+}
+
 /// Appends a row without its tail. `append` appends a column's cell, or returns false for NULL.
 #[inline]
 pub(crate) fn join(

@@ -25,11 +25,13 @@ mod filter;
 mod manifest;
 mod merge;
 mod policy;
+mod survey;
 
 pub use cursor::RunsCursor;
 pub use filter::{Fate, Retention, VersionFilter};
 pub use merge::{Merge, Rewrite};
 pub use policy::{Chores, MergePolicy};
+pub use survey::Sample;
 
 /// The keys from `lo` on and before `hi`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

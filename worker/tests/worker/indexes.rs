@@ -271,6 +271,7 @@ async fn scans_give_the_columns_that_are_asked_for() {
             reverse,
             merge: Vec::new(),
             limit,
+            bounds: Vec::new(),
         };
         let fields = [("v", DataType::UInt64), ("n", DataType::Int32), ("k", DataType::Binary)];
         let schema =

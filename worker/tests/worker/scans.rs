@@ -55,6 +55,7 @@ fn spec(cluster: &Cluster, table: &TestTable) -> ScanSpec {
         reverse: false,
         merge: Vec::new(),
         limit: None,
+        bounds: Vec::new(),
     }
 }
 

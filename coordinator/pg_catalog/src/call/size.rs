@@ -1,4 +1,4 @@
-//! The size functions: bytes of keys and rows in whole blocks, not sizes of files.
+//! The size functions: the space of one copy in table files and memtables, in whole blocks.
 
 use std::sync::Arc;
 

@@ -21,14 +21,14 @@ use partition::bounds::Bounds;
 use rpc::worker_api::ReadAt;
 
 use crate::access::constraints::Constraints;
-use crate::access::partition_pruning;
 use crate::access::paths::{self, Access};
+use crate::access::{bounds, partition_pruning};
 use crate::context::StatementContext;
 use crate::distributed::layout::{Layout, streams};
 use crate::distributed::scatter::ScatterExec;
 use crate::errors::raise;
 use crate::exec::scan::{BucketOrder, ScanExec};
-use crate::scan::{AccessPath, MergeColumn, ScanColumn, ScanSpec};
+use crate::scan::{AccessPath, MergeColumn, ScanBounds, ScanColumn, ScanSpec};
 
 /// A table in a plan.
 #[derive(Debug)]
@@ -69,6 +69,14 @@ impl PartitaTable {
         Some(self.columns.get(at)?.1)
     }
 
+    fn bounds(&self, constraints: &Constraints) -> Vec<ScanBounds> {
+        let columns = self.schema.fields().iter().zip(&self.columns);
+        let of_column = columns.filter_map(|(field, (stored, ty))| {
+            bounds::of(*stored, *ty, constraints.get(field.name())?)
+        });
+        of_column.collect()
+    }
+
     fn scan_column(&self, at: usize) -> ScanColumn {
         match self.columns.get(at) {
             Some((stored, _)) => ScanColumn::Stored(*stored),
@@ -93,7 +101,7 @@ impl TableProvider for PartitaTable {
         &self,
         filters: &[&Expr],
     ) -> Result<Vec<TableProviderFilterPushDown>> {
-        // Filters choose partitions here; the rows are filtered above.
+        // Filters choose partitions and blocks here; the rows are filtered above.
         Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
     }
 
@@ -122,6 +130,8 @@ impl TableProvider for PartitaTable {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
         let limit = if filters.is_empty() { limit } else { None };
+        let is_upgraded = statement.catalog.is_upgraded();
+        let rows = (limit, if is_upgraded { self.bounds(&constraints) } else { Vec::new() });
         if let Some((retired, map)) = retired_layout(&statement, &table).map_err(raise)? {
             if columns.contains(&ScanColumn::RowKey) {
                 return Err(raise(repartitioned(&table.name)));
@@ -131,7 +141,7 @@ impl TableProvider for PartitaTable {
             );
             let access =
                 paths::by_table_key(&retired, (&map, &bounds), &constraints).map_err(raise)?;
-            return Ok(plan(&statement, (&retired, &map), access, columns, schema, limit));
+            return Ok(plan(&statement, (&retired, &map), access, columns, schema, rows));
         }
         let (map, bounds) = statement
             .catalog
@@ -139,7 +149,7 @@ impl TableProvider for PartitaTable {
             .zip(statement.catalog.bounds(table.storage))
             .ok_or_else(|| DataFusionError::Internal("a relation without a map".into()))?;
         let access = paths::by_table_key(&table, (&map, &bounds), &constraints).map_err(raise)?;
-        Ok(plan(&statement, (&table, &map), access, columns, schema, limit))
+        Ok(plan(&statement, (&table, &map), access, columns, schema, rows))
     }
 }
 
@@ -188,7 +198,7 @@ fn plan(
     path: Access,
     columns: Vec<ScanColumn>,
     schema: SchemaRef,
-    limit: Option<usize>,
+    (limit, bounds): (Option<usize>, Vec<ScanBounds>),
 ) -> Arc<dyn ExecutionPlan> {
     count_scan(statement, table, &path);
     let route = Arc::new(path.route);
@@ -209,6 +219,7 @@ fn plan(
         reverse: false,
         merge: Vec::new(),
         limit,
+        bounds,
     };
 
     let columns = key_order(&table.partitioning, table, &spec);

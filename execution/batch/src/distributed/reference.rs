@@ -59,6 +59,7 @@ pub(super) fn copied(
             streams: vec![whole; streams],
             reverse: false,
             merge: Vec::new(),
+            bounds: Vec::new(),
             ..ScanSpec::clone(scan.spec())
         };
         Ok(Transformed::yes(Arc::new(ScanExec::new(Arc::new(spec), node.schema())) as _))

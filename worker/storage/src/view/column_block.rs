@@ -3,7 +3,7 @@
 
 use arrow::array::{Array, ArrayRef, BinaryBuilder};
 use common::ids::{LogPosition, Timestamp};
-use table_files::{Access, Fate, KeySpan, Projection, Runs, Width};
+use table_files::{Access, Fate, KeySpan, Projection, Runs, Stamp, Width};
 
 use super::ScanRange;
 use super::columns::{BLOCK_BYTES, Until, corrupt};
@@ -38,44 +38,71 @@ pub(super) fn read(
     let cursor =
         base.runs(range.relation).unwrap_or(&none).cursor(range.keys(), false, Access::Once);
     let mut cursor = cursor.map_err(base.error())?.projected(&projection);
-    let row_bytes = row_bytes(base, range);
+    let row_bytes = row_bytes(base, range).max(1);
     let fate = transactions.fates(LogPosition(u64::MAX));
     let (mut rows, mut keys) = (RowColumns::new(layout), BinaryBuilder::new());
     // Earlier views share the block, and may have rows whose deletions have gone from this one.
     let (mut newest, mut bytes) = (base.state.oldest, 0);
     let (mut end, mut is_clean, mut decided) = (None, true, None::<Vec<u8>>);
+    let fate_of = |stamp: Stamp| {
+        stamp.tag.map_or(Fate::Committed(stamp.written), |tag| fate(tag, stamp.written))
+    };
+    let bytes_max = if rows_max < usize::MAX { BLOCK_BYTES } else { usize::MAX };
+    let mut versions = Vec::new();
     while cursor.step().map_err(base.error())? {
         if decided.as_deref() == Some(cursor.key()) {
             continue;
         }
-        let stamp = cursor.stamp();
-        let at = match stamp
-            .tag
-            .map_or(Fate::Committed(stamp.written), |tag| fate(tag, stamp.written))
-        {
+        let is_full = rows.rows() >= rows_max || bytes >= bytes_max;
+        let at = match fate_of(cursor.stamp()) {
             Fate::Aborted => continue,
-            Fate::Committed(at) => Some(at),
-            Fate::Undecided => None,
+            Fate::Committed(at) if !is_full => at,
+            Fate::Committed(_) | Fate::Undecided => {
+                (end, is_clean) = (Some(Until::Key(cursor.key().into())), is_full);
+                break;
+            }
         };
-        let is_full = rows.rows() >= rows_max || (bytes >= BLOCK_BYTES && rows_max < usize::MAX);
-        let Some(at) = at.filter(|_| !is_full) else {
-            (end, is_clean) = (Some(Until::Key(cursor.key().into())), is_full);
-            break;
-        };
-        cursor.key().clone_into(decided.get_or_insert_default());
-        newest = Timestamp::max(newest, at);
-        let version = cursor.version().map_err(base.error())?;
-        if let Some(value) = version.value {
-            rows.append(version.key, at, value).map_err(|error| corrupt(base, &error))?;
-            keys.append_value(version.key);
-            bytes += value.len().max(row_bytes);
+        versions.clear();
+        versions.push(at.0);
+        if !cursor.is_deletion() {
+            let (first, start) = (rows.rows(), rows.stored_bytes());
+            keys.append_value(cursor.key());
+            // Most rows follow each other in one block, and are taken column by column.
+            let room = (rows_max - first).min((bytes_max - bytes).div_ceil(row_bytes));
+            let take = |key: &[u8], stamp| match fate_of(stamp) {
+                Fate::Committed(at) if versions.len() < room => {
+                    keys.append_value(key);
+                    versions.push(at.0);
+                    true
+                }
+                _ => false,
+            };
+            let plain = if rows.takes_columns() { cursor.plain_rows(take) } else { Ok(None) };
+            let appended = match plain.map_err(base.error())? {
+                Some(plain) => {
+                    rows.append_plain(&plain, |at| value_of(&keys, first + at), &versions)
+                }
+                None => {
+                    let version = cursor.version().map_err(base.error())?;
+                    rows.append(version.key, at, version.value.unwrap_or_default())
+                }
+            };
+            appended.map_err(|error| corrupt(base, &error))?;
+            bytes += (rows.stored_bytes() - start).max(versions.len() * row_bytes);
         }
+        cursor.key().clone_into(decided.get_or_insert_default());
+        newest = versions.iter().copied().map(Timestamp).fold(newest, Ord::max);
     }
     let (mut columns, _) = rows.finish().map_err(|error| corrupt(base, &error))?;
     columns.iter_mut().for_each(|column| column.shrink_to_fit());
     let mut keys = keys.finish();
     keys.shrink_to_fit();
     Ok(Read { contents: Contents::new(keys, newest), columns, end, is_clean })
+}
+
+fn value_of(values: &BinaryBuilder, index: usize) -> &[u8] {
+    let offsets = values.offsets_slice();
+    &values.values_slice()[offsets[index] as usize..offsets[index + 1] as usize]
 }
 
 fn projection_of(layout: &RowLayout) -> Projection {

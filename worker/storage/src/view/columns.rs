@@ -8,7 +8,8 @@
 //! where a memtable decides a key with a version that is not newer than the block (rows copied with
 //! their old timestamps), where more than [`OVERLAY_ROWS_MAX`] rows or [`BLOCK_BYTES`] of memtables
 //! are in the block, while a flush is under way, and where a reader must wait. A short scan does
-//! not make blocks: it may never be repeated.
+//! not make blocks: it may never be repeated. Before each range, it passes over the keys that its
+//! [bounds](super::bounds) exclude.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -18,7 +19,9 @@ use arrow::array::ArrayRef;
 use arrow::compute::interleave;
 use common::ids::{OwnWrites, RelationId, Timestamp};
 use common::row::RowError;
+use table_files::{ColumnBounds, Width};
 
+use super::bounds::next_within;
 use super::column_block::read;
 use super::merge::Merge;
 use super::scan;
@@ -63,13 +66,24 @@ pub struct Progress {
     rows_left: usize,
     /// How often in a row that was so.
     failures: u32,
+    /// Rows outside of these may be left out.
+    bounds: Arc<[ColumnBounds]>,
+    /// No key before this one can be passed over by the bounds.
+    wanted_until: Vec<u8>,
 }
 
 impl Progress {
     /// At the beginning; a `wide` scan reads all that the relation has here, and makes blocks from
     /// the first row on.
     pub fn new(wide: bool) -> Self {
-        Self { wide, rows: 0, rows_left: 0, failures: 0 }
+        let (bounds, wanted_until) = (Arc::default(), Vec::new());
+        Self { wide, rows: 0, rows_left: 0, failures: 0, bounds, wanted_until }
+    }
+
+    /// The same for a reader that needs only the rows within all these bounds. It may get others.
+    #[must_use]
+    pub fn within(self, bounds: Arc<[ColumnBounds]>) -> Self {
+        Self { bounds, ..self }
     }
 
     /// How many rows came one by one.
@@ -148,6 +162,9 @@ impl ColumnScan<'_> {
         visit: &mut ColumnVisitor<'_>,
     ) -> Result<Step, StorageError> {
         let view = self.view;
+        if let Some(next) = self.pass_over(position)? {
+            return Ok(Step::At(next));
+        }
         if self.progress.rows_left > 0 {
             let rows_before = self.progress.rows;
             let step = self.rows(position, self.progress.rows_left, visit);
@@ -188,6 +205,19 @@ impl ColumnScan<'_> {
                 }
             }
         }
+    }
+
+    /// Where to go on, if the keys from `position` on have no row within the bounds.
+    fn pass_over(&mut self, position: &[u8]) -> Result<Option<Until>, StorageError> {
+        let (layers, Progress { bounds, wanted_until, .. }) =
+            (&*self.view.layers, &mut *self.progress);
+        let may_pass = !bounds.is_empty() && **wanted_until <= *position;
+        let Some(base) = layers.base.as_deref().filter(|_| may_pass) else { return Ok(None) };
+        let rest = ScanRange { relation: self.relation, lo: position, hi: self.hi, reverse: false };
+        let widths: Vec<_> = self.layout.types.iter().copied().map(Width::of).collect();
+        let next;
+        (next, *wanted_until) = next_within((layers, base), rest, &widths, bounds)?;
+        Ok(Some(next).filter(|next| next.key() != Some(position)))
     }
 
     /// Goes on with rows for a while, the longer the more often columns could not be given.

@@ -14,7 +14,6 @@ mod relation;
 mod workload;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::path::Path;
 
 use common::ids::Timestamp;
@@ -22,7 +21,8 @@ use common::row::RowReader;
 use mimalloc as _;
 use relation::Relation;
 use table_files::{
-    Access, ColumnBounds, FileOptions, KeyPart, KeyParts, KeySpan, PageCache, Shape, Width,
+    Access, ColumnBounds, FileOptions, KeyPart, KeyParts, KeySpan, PageCache, PlainRows,
+    Projection, Shape, Width,
 };
 use workload::{AMOUNT, Entry, HOUR, KIND, TIME, TableKey};
 
@@ -32,7 +32,6 @@ const CACHE_BYTES: usize = 64 << 20;
 const READS: u64 = 200_000;
 const HOURS: u64 = 20;
 const NAMES: [&str; 3] = ["table", "index on the UUID", "index on account and time"];
-const ALL_KEYS: Range<&[u8]> = &[]..&[0xff];
 
 fn main() {
     let events = std::env::args().find_map(|it| it.parse().ok()).unwrap_or(10_000_000);
@@ -137,44 +136,50 @@ fn whole_rows(table: &Relation<'_>) -> u64 {
     rows
 }
 
-/// Sums the amounts of each kind, and returns the number of rows. Each event has one version, so
-/// the files can be scanned one by one.
+/// Shows `visit` two columns of the rows in a range of keys. Each event has one version.
+fn scan(
+    table: &Relation<'_>,
+    keys: KeySpan<'_>,
+    wanted: [usize; 2],
+    mut visit: impl FnMut(&PlainRows<'_>),
+) {
+    let columns = table.widths().iter().enumerate().map(|(at, it)| (*it, wanted.contains(&at)));
+    let projection = Projection { columns: columns.collect() };
+    let mut cursor = table.runs.cursor(keys, false, Access::Once).unwrap().projected(&projection);
+    while cursor.step().unwrap() {
+        visit(&cursor.plain_rows(|_, _| true).unwrap().unwrap());
+    }
+}
+
+/// Sums the amounts of each kind, and returns the number of rows.
 fn grouped(table: &Relation<'_>) -> u64 {
     let mut groups = BTreeMap::<Vec<u8>, (u64, i64)>::new();
     let mut amounts = Vec::new();
     let mut kind = Vec::new();
-    for file in table.files() {
-        let scanned = file.scan_columns(ALL_KEYS, &[], |mut scan| {
-            amounts.clear();
-            assert!(scan.is_plain() && scan.column(AMOUNT)?.unwrap().append_numbers(&mut amounts));
-            let kinds = scan.column(KIND)?.unwrap();
-            for row in scan.rows() {
-                kind.clear();
-                kinds.append(row, || scan.key(row), &mut kind);
-                match groups.get_mut(&kind) {
-                    Some((rows, sum)) => (*rows, *sum) = (*rows + 1, *sum + amounts[row]),
-                    None => drop(groups.insert(kind.clone(), (1, amounts[row]))),
-                }
+    scan(table, KeySpan::ALL, [KIND, AMOUNT], |plain| {
+        amounts.clear();
+        assert!(plain.column(AMOUNT).unwrap().append_numbers(plain.rows.clone(), &mut amounts));
+        let kinds = plain.column(KIND).unwrap();
+        for (row, amount) in plain.rows.clone().zip(&amounts) {
+            kind.clear();
+            kinds.append(row, Vec::new, &mut kind);
+            match groups.get_mut(&kind) {
+                Some((rows, sum)) => (*rows, *sum) = (*rows + 1, *sum + amount),
+                None => drop(groups.insert(kind.clone(), (1, *amount))),
             }
-            Ok(true)
-        });
-        scanned.unwrap();
-    }
+        }
+    });
     groups.values().map(|(rows, _)| rows).sum()
 }
 
 fn one_hour(table: &Relation<'_>, from: i64) -> usize {
     let hour = [ColumnBounds { column: TIME, numbers: from..=from + HOUR - 1 }];
-    let mut times = Vec::new();
-    let mut found = 0;
-    for file in table.files() {
-        let scanned = file.scan_columns(ALL_KEYS, &hour, |mut scan| {
-            times.clear();
-            assert!(scan.column(TIME)?.unwrap().append_numbers(&mut times));
-            found += times[scan.rows()].iter().filter(|it| hour[0].numbers.contains(it)).count();
-            Ok(true)
+    let (mut times, mut position) = (Vec::new(), Vec::new());
+    while let Some(keys) = table.runs.next_within(&position, table.widths(), &hour).unwrap() {
+        scan(table, KeySpan { lo: &keys.start, hi: Some(&keys.end) }, [TIME; 2], |plain| {
+            assert!(plain.column(TIME).unwrap().append_numbers(plain.rows.clone(), &mut times));
         });
-        scanned.unwrap();
+        position = keys.end;
     }
-    found
+    times.iter().filter(|time| hour[0].numbers.contains(time)).count()
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use common::ids::Timestamp;
 use table_files::{
     Fate, File, FileId, FileOptions, FileWriter, MergePolicy, PageCache, Retention, Runs, Source,
-    Stamp, Version,
+    Stamp, Version, Width,
 };
 
 use crate::workload::Entry;
@@ -66,6 +66,10 @@ impl<'a> Relation<'a> {
 
     pub(crate) fn files(&self) -> impl Iterator<Item = &Arc<File>> {
         self.runs.runs().flatten().map(|slice| &slice.file)
+    }
+
+    pub(crate) fn widths(&self) -> &[Width] {
+        &self.options.shape.widths
     }
 
     fn writer(&self) -> (FileId, FileWriter) {

@@ -52,10 +52,6 @@ impl Numbers {
         let code = self.codes.get(index);
         self.dictionary.as_ref().map_or(code, |dictionary| dictionary.get(code as usize))
     }
-
-    pub(crate) fn append_all(&self, count: usize, out: &mut Vec<i64>) {
-        out.extend((0..count).map(|index| self.get(index)));
-    }
 }
 
 /// The distinct values in the order of their first use, and the position of each value among them.

@@ -1,4 +1,4 @@
-//! Finds and reads the blocks of a file, for cursors and for scans of columns.
+//! Finds and reads the blocks of a file.
 
 use std::sync::Arc;
 
@@ -46,8 +46,7 @@ struct Group {
 
 impl Group {
     fn open(file: &Arc<File>, root: &Root, access: Access, number: usize) -> Result<Self> {
-        let page = root.groups.page(Section::Index, number);
-        let index = file.cached(Section::Index, page, |page| Ok((0, IndexPage::parse(page)?)))?;
+        let index = file.index(&root.groups, number)?;
         Ok(Self { file: Arc::clone(file), access, number, index, pages: [None, None] })
     }
 
@@ -103,12 +102,8 @@ impl Blocks {
         Ok(Self { root, group, number, block, wide: None })
     }
 
-    pub(super) fn group(&self) -> usize {
-        self.group.number
-    }
-
     /// Goes to the next block of the group. It returns false and stays if there is none.
-    pub(super) fn step_in_group(&mut self) -> Result<bool> {
+    fn step_in_group(&mut self) -> Result<bool> {
         let has_next = self.number + 1 < self.group.index.count;
         has_next.then(|| self.go_to(self.number + 1)).transpose().map(|_| has_next)
     }

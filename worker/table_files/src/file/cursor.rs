@@ -2,6 +2,7 @@
 //! asked for, so passing a version never reads a wide page.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::File;
@@ -17,6 +18,19 @@ use crate::version::{Position, Stamp, Version};
 pub struct Projection {
     /// The width of each column, and whether it is needed.
     pub columns: Vec<(Width, bool)>,
+}
+
+/// Neighbouring rows of a block, each with all columns of its file.
+pub struct PlainRows<'a> {
+    pub rows: Range<usize>,
+    columns: &'a [Option<Column>],
+}
+
+impl PlainRows<'_> {
+    /// A column that the cursor's projection needs; `None` if the rows were written without it.
+    pub fn column(&self, column: usize) -> Option<&Column> {
+        self.columns.get(column)?.as_ref()
+    }
 }
 
 /// A cursor is always at a version. After an error it must be dropped.
@@ -45,6 +59,18 @@ impl FileCursor {
     ) -> Result<Option<Self>> {
         let (mut cursor, is_before) = Self::near(file, position, access)?;
         Ok((is_before || cursor.step_back()?).then_some(cursor))
+    }
+
+    /// At one of the versions in the block that has a position.
+    pub(super) fn in_block_of(
+        file: &Arc<File>,
+        position: Position<'_>,
+        random: u64,
+        access: Access,
+    ) -> Result<Self> {
+        let (mut cursor, _) = Self::near(file, position, access)?;
+        cursor.go_to((random % cursor.blocks.block.positions.count as u64) as usize);
+        Ok(cursor)
     }
 
     /// At the first version at or after a position, or else with `true` at the file's last.
@@ -100,6 +126,36 @@ impl FileCursor {
         }
         append(blocks.root.widths.len(), value);
         Ok(Version { key: &self.key, stamp: self.stamp, value: Some(&self.value) })
+    }
+
+    /// See [`crate::RunsCursor::plain_rows`]. All keys are below `end`.
+    #[inline]
+    pub(crate) fn plain_rows(
+        &mut self,
+        projection: &Projection,
+        end: &[u8],
+        mut take: impl FnMut(&[u8], Stamp) -> bool,
+    ) -> Result<Option<PlainRows<'_>>> {
+        let widths = &self.blocks.root.widths;
+        let agrees = projection.columns.iter().zip(widths).all(|(own, width)| own.0 == *width);
+        if !self.blocks.block.is_plain || !agrees {
+            return Ok(None);
+        }
+        let columns = widths.len();
+        if self.columns.is_empty() {
+            self.columns = self.parse_columns(Some(projection))?;
+        }
+        let (block, first) = (&*self.blocks.block, self.row);
+        for row in first + 1..block.positions.count {
+            block.positions.read_key(row, &mut self.value);
+            let stamp = block.stamp(row);
+            if *self.value >= *end || !take(&self.value, stamp) {
+                break;
+            }
+            std::mem::swap(&mut self.key, &mut self.value);
+            (self.row, self.stamp) = (row, stamp);
+        }
+        Ok(Some(PlainRows { rows: first..self.row + 1, columns: &self.columns[..columns] }))
     }
 
     fn parse_columns(&mut self, projection: Option<&Projection>) -> Result<Vec<Option<Column>>> {

@@ -8,7 +8,7 @@ use common::ids::Timestamp;
 
 use super::{KeySpan, Run, Runs, overlapping};
 use crate::error::{FileError, Result};
-use crate::file::{Access, FileCursor, Projection};
+use crate::file::{Access, FileCursor, PlainRows, Projection};
 use crate::version::{Position, Stamp, Version, start_of};
 
 /// It begins before its first version. After an error it must be dropped.
@@ -136,6 +136,27 @@ impl<'a> RunsCursor<'a> {
     pub fn version(&mut self) -> Result<Version<'_>> {
         let current = self.at();
         self.runs[current].file.version(self.projection)
+    }
+
+    /// Instead of [`Self::version`], for a projected cursor that goes forward: the row that it is
+    /// at and some that follow, as columns. Each of the others is the newest version of its key,
+    /// and `take` says whether it is wanted. The cursor is at the last one afterwards.
+    ///
+    /// It is `None` if the block also has deletions, older versions or rows of other columns.
+    #[inline]
+    pub fn plain_rows(
+        &mut self,
+        take: impl FnMut(&[u8], Stamp) -> bool,
+    ) -> Result<Option<PlainRows<'_>>> {
+        let Some(projection) = self.projection.filter(|_| !self.walk.reverse) else {
+            return Ok(None);
+        };
+        let current = self.at();
+        let (newer, rest) = self.runs.split_at_mut(current);
+        let Some((own, older)) = rest.split_first_mut() else { return Ok(None) };
+        let others = newer.iter().chain(&*older).map(|run| run.file.key());
+        let end = others.chain(self.walk.keys.hi).fold(&*own.run[own.slice].hi, Ord::min);
+        own.file.plain_rows(projection, end, take)
     }
 
     fn at(&self) -> usize {

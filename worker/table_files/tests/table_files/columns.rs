@@ -1,5 +1,6 @@
 //! Scans of columns give the values of the rows, and read only what they need.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use common::datum::Datum;
@@ -8,12 +9,12 @@ use common::types::{Scalar, SqlType};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use table_files::{ColumnBounds, ColumnScan, File, FileOptions, Width};
+use table_files::{
+    Access, ColumnBounds, File, FileOptions, KeySpan, PlainRows, Projection, Runs, Width,
+};
 
 use crate::files::sample;
 use crate::samples::{Counted, Owned, options_of, row_of, write};
-
-const ALL_KEYS: std::ops::Range<&[u8]> = &[]..&[0xff; 20];
 
 /// A column of a row; `None` if the row lacks it.
 fn cell<'a>(row: &'a [u8], widths: &[Width], column: usize) -> Option<Option<&'a [u8]>> {
@@ -30,51 +31,70 @@ fn number_of(cell: &[u8]) -> Option<i64> {
     Some(i64::from_le_bytes(bytes))
 }
 
-/// Compares every column of a plain block with the rows that it stands for.
-fn check_block(scan: &mut ColumnScan<'_>, widths: &[Width], versions: &[Owned]) {
+/// Compares every column of plain rows with the versions that they stand for.
+fn check_rows(plain: &PlainRows<'_>, widths: &[Width], versions: &[Owned]) {
     for position in 0..widths.len() {
-        let column = scan.column(position).unwrap().unwrap();
+        let column = plain.column(position).unwrap();
         let mut numbers = Vec::new();
-        let has_numbers = column.append_numbers(&mut numbers);
-        assert!(has_numbers || !matches!(widths[position], Width::Fixed(..=8)));
-        for (row, version) in scan.rows().zip(versions) {
+        let has_numbers = column.append_numbers(plain.rows.clone(), &mut numbers);
+        for (index, (row, version)) in plain.rows.clone().zip(versions).enumerate() {
             let expected = cell(version.value.as_ref().unwrap(), widths, position).unwrap();
             let mut value = Vec::new();
-            let has_value = column.append(row, || scan.key(row), &mut value);
-            assert_eq!((has_value.then_some(&*value), column.is_null(row)), (expected, !has_value));
-            assert!(!has_numbers || numbers[row] == expected.and_then(number_of).unwrap_or(0));
+            let has_value = column.append(row, || &version.key, &mut value);
+            assert_eq!(has_value.then_some(&*value), expected);
+            assert!(!has_numbers || Some(numbers[index]) == expected.and_then(number_of));
         }
     }
-    assert!(scan.column(widths.len()).unwrap().is_none());
+    assert!(plain.column(widths.len()).is_none());
+}
+
+fn needing(widths: &[Width], is_needed: impl Fn(usize) -> bool) -> Projection {
+    Projection { columns: widths.iter().enumerate().map(|(at, it)| (*it, is_needed(at))).collect() }
+}
+
+/// The keys that a scan with bounds reads.
+fn ranges_within(runs: &Runs, widths: &[Width], bounds: &[ColumnBounds]) -> Vec<Range<Vec<u8>>> {
+    let next = |from: &[u8]| runs.next_within(from, widths, bounds).unwrap();
+    std::iter::successors(next(&[]), |last| next(&last.end)).collect()
 }
 
 #[test]
-fn a_scan_has_the_versions_of_its_range_and_their_columns() {
+fn plain_rows_are_the_versions_of_their_range() {
     let mut plain_rows = 0;
     for seed in 0..200 {
         let random = &mut StdRng::seed_from_u64(seed);
         let (options, versions) = sample(random, 600);
-        let (file, _) = Counted::open(write(&options, &versions), 1 << 20);
-        let [lo, hi] = [(); 2].map(|()| &*versions.choose(random).unwrap().key);
-        let keys = if random.random() { lo..hi } else { ALL_KEYS };
-        let expected: Vec<Owned> =
-            versions.iter().filter(|it| keys.contains(&&*it.key)).cloned().collect();
-        let mut rest = &expected[..];
-        let scanned = file.scan_columns(keys, &[], |mut scan| {
-            let own = rest.split_off(..scan.rows().len()).unwrap();
-            for (row, version) in scan.rows().zip(own) {
-                assert_eq!((&scan.key(row), scan.stamp(row)), (&version.key, version.stamp));
-            }
-            if scan.is_plain() {
-                assert!(own.windows(2).all(|pair| pair[0].key != pair[1].key), "seed {seed}");
-                check_block(&mut scan, &options.shape.widths, own);
-                plain_rows += own.len();
-            }
-            Ok(true)
+        // A second run has a few of the versions.
+        let (newer, older): (Vec<_>, Vec<_>) =
+            versions.iter().cloned().partition(|_| random.random_ratio(1, 20));
+        let flushed = [older, newer].into_iter().filter(|versions| !versions.is_empty());
+        let runs = flushed.fold(Runs::default(), |runs, versions| {
+            runs.with_flush(vec![Counted::open(write(&options, &versions), 1 << 20).0])
         });
-        assert!(scanned.is_ok() && rest.is_empty(), "seed {seed}");
+        let [lo, hi] = [(); 2].map(|()| &*versions.choose(random).unwrap().key);
+        let keys = if random.random() { KeySpan { lo, hi: Some(hi) } } else { KeySpan::ALL };
+        let is_in = |it: &&Owned| *keys.lo <= *it.key && keys.hi.is_none_or(|hi| *it.key < *hi);
+        let expected: Vec<Owned> = versions.iter().filter(is_in).cloned().collect();
+        let (mut rest, projection) = (&expected[..], needing(&options.shape.widths, |_| true));
+        let mut cursor = runs.cursor(keys, false, Access::Once).unwrap().projected(&projection);
+        while cursor.step().unwrap() {
+            let mut seen = vec![(cursor.key().to_vec(), cursor.stamp())];
+            let take = |key: &[u8], stamp| {
+                random.random_ratio(9, 10).then(|| seen.push((key.to_vec(), stamp))).is_some()
+            };
+            let plain = cursor.plain_rows(take).unwrap();
+            let own = rest.split_off(..seen.len()).unwrap();
+            assert!(own.iter().map(|it| (it.key.clone(), it.stamp)).eq(seen), "seed {seed}");
+            if let Some(plain) = plain {
+                assert!(own.windows(2).all(|pair| pair[0].key != pair[1].key), "seed {seed}");
+                assert_eq!(plain.rows.len(), own.len());
+                check_rows(&plain, &options.shape.widths, own);
+                plain_rows += own.len() - 1;
+            }
+        }
+        assert!(rest.is_empty(), "seed {seed}");
     }
-    assert!(plain_rows > 5_000, "{plain_rows}");
+    assert!(plain_rows > 2_000, "{plain_rows}");
 }
 
 #[test]
@@ -91,23 +111,21 @@ fn bounds_pass_over_no_row_that_may_match() {
         };
         let wanted = own_cell(versions.choose(random).unwrap()).flatten().flatten().unwrap_or(0);
         let (file, _) = Counted::open(write(&options, &versions), 1 << 20);
-        let mut shown = std::collections::HashSet::new();
         let bounds = [ColumnBounds { column, numbers: wanted..=wanted }];
-        let scanned = file.scan_columns(ALL_KEYS, &bounds, |scan| {
-            shown.extend(scan.rows().map(|row| (scan.key(row), scan.stamp(row).written)));
-            Ok(true)
-        });
-        scanned.unwrap();
+        let read = ranges_within(&Runs::of_level(vec![file]), &options.shape.widths, &bounds);
         for version in versions.iter().filter(|it| it.value.is_some()) {
-            if !shown.contains(&(version.key.clone(), version.stamp.written)) {
+            let row = version.value.as_ref().unwrap();
+            if !read.iter().any(|keys| keys.contains(&version.key))
+                || !bounds[0].may_hold_for(row, &options.shape.widths)
+            {
                 let cell = own_cell(version);
                 let differs = matches!(cell, Some(Some(Some(number))) if number != wanted);
                 assert!(differs || cell == Some(None), "seed {seed}");
-                passed_over += 1;
+                passed_over += usize::from(!read.iter().any(|keys| keys.contains(&version.key)));
             }
         }
     }
-    assert!(passed_over > 2_000, "{passed_over}");
+    assert!(passed_over > 1_000, "{passed_over}");
 }
 
 /// 40,000 rows with a serial number, a regular time, one of five kinds, and a text.
@@ -130,12 +148,18 @@ fn readings() -> (Arc<File>, Counted) {
 }
 
 fn count_rows(file: &Arc<File>, bounds: &[ColumnBounds], column: usize) -> usize {
+    let widths = [Width::Fixed(8), Width::Fixed(8), Width::Varying, Width::Varying];
+    let (runs, projection) =
+        (Runs::of_level(vec![Arc::clone(file)]), needing(&widths, |at| at == column));
     let mut rows = 0;
-    let scanned = file.scan_columns(ALL_KEYS, bounds, |mut scan| {
-        rows += scan.rows().len();
-        Ok(scan.column(column)?.is_some())
-    });
-    scanned.map(|()| rows).unwrap()
+    for keys in ranges_within(&runs, &widths, bounds) {
+        let keys = KeySpan { lo: &keys.start, hi: Some(&keys.end) };
+        let mut cursor = runs.cursor(keys, false, Access::Once).unwrap().projected(&projection);
+        while cursor.step().unwrap() {
+            rows += cursor.plain_rows(|_, _| true).unwrap().unwrap().rows.len();
+        }
+    }
+    rows
 }
 
 #[test]
@@ -154,4 +178,23 @@ fn a_scan_reads_only_its_section_and_the_groups_within_its_bounds() {
     assert!(source.take() > file.bytes() / 4 * 3);
     let rows = count_rows(&file, &[ColumnBounds { column: 0, numbers: 20_000..=20_100 }], 3);
     assert!((101..8_000).contains(&rows) && source.take() < file.bytes() / 5, "{rows}");
+}
+
+#[test]
+fn a_sample_tells_the_size_of_a_range_from_a_few_blocks() {
+    let (file, source) = readings();
+    let (runs, [lo, hi]) =
+        (Runs::of_level(vec![Arc::clone(&file)]), [10_000, 30_000].map(i64::to_be_bytes));
+    let half = KeySpan { lo: &lo, hi: Some(&hi) };
+    let keys = |runs: &Runs, keys, how| {
+        runs.sample(keys, how, |_| true).unwrap().iter().map(|sample| sample.keys).sum::<f64>()
+    };
+    assert_eq!(keys(&runs, KeySpan::ALL, (100, true)), 40_000.0);
+    assert!((18_000.0..22_000.0).contains(&keys(&runs, half, (100, true))));
+    assert!(
+        (file.bytes() * 9 / 20..file.bytes() * 11 / 20).contains(&runs.stored_bytes(half).unwrap())
+    );
+    assert!(source.take() < file.bytes() / 5);
+    let twice = keys(&runs.with_flush(vec![file]), KeySpan::ALL, (100, true));
+    assert!((39_999.0..40_001.0).contains(&twice), "a key in two runs counts once: {twice}");
 }

@@ -13,8 +13,8 @@ use common::row::encode_row;
 use common::types::{Scalar, SqlType};
 use proptest::prelude::*;
 use storage::{
-    Change, Engine, Frame, KeyPart, KeyParts, Piece, Progress, ReadOutcome, Record, RowColumn,
-    RowLayout, ScanEnd, ScanRange, Shape, StorageError, TransactionState, Width,
+    Change, ColumnBounds, Engine, Frame, KeyPart, KeyParts, Piece, Progress, ReadOutcome, Record,
+    RowColumn, RowLayout, ScanEnd, ScanRange, Shape, StorageError, TransactionState, Width,
 };
 
 /// Few bytes, so that keys collide and are prefixes of each other.
@@ -391,13 +391,32 @@ impl Model {
             .map(|row| if row.starts_with('?') { row.clone() } else { String::new() })
             .collect();
         for (columns, pieces) in [(&all[3..], 100), (&all[..], 1)] {
-            let found = found_columns(engine, shard, range, snapshot, columns, pieces).unwrap();
+            let found =
+                found_columns(engine, shard, range, snapshot, columns, (pieces, None)).unwrap();
             if found != if columns.len() == 4 { expected } else { &rows } {
                 return Err(format!(
                     "columns {columns:?} of {range:?} of {shard} at {snapshot:?}: {found:?} \
                      instead of {expected:?}"
                 ));
             }
+        }
+        // The first column has the time of its row's write.
+        let times = snapshot.0 as i64 / 2..=snapshot.0 as i64 * 3 / 4;
+        let within = |bounds: Vec<ColumnBounds>| {
+            let found =
+                found_columns(engine, shard, range, snapshot, &all, (2, Some(bounds))).unwrap();
+            let time = |row: &String| row.rsplit_once('#')?.1.parse().ok();
+            found
+                .into_iter()
+                .filter(|row| time(row).is_some_and(|it| times.contains(&it)))
+                .collect()
+        };
+        let expected: Vec<_> = within(Vec::new());
+        let found: Vec<_> = within(vec![ColumnBounds { column: 0, numbers: times.clone() }]);
+        // An undecided key ends a scan, unless the scan passes over it.
+        let is_cut = rows.last().is_some_and(|last| last.starts_with('?'));
+        if if is_cut { !found.starts_with(&expected) } else { found != expected } {
+            return Err(format!("{times:?} of {range:?} of {shard}: {found:?}, not {expected:?}"));
         }
         Ok(())
     }
@@ -464,17 +483,23 @@ fn encoded(values: &[Datum]) -> Bytes {
 }
 
 /// As [`found_scan`], by columns, from call to call of the storage: `pieces` of them are taken at
-/// each.
+/// each. With bounds, each row is followed by its first column.
 fn found_columns(
     engine: &Engine,
     shard: ShardId,
     range: ScanRange<'_>,
     (at, own): (u64, Option<u64>),
     columns: &[RowColumn],
-    pieces: usize,
+    (pieces, bounds): (usize, Option<Vec<ColumnBounds>>),
 ) -> Result<Vec<String>, StorageError> {
     let layout = RowLayout { types: types(), missing: Vec::new(), columns: columns.to_vec() };
-    let (view, mut progress) = (engine.view(shard), Progress::new(at % 2 == 0));
+    let has_bounds = bounds.is_some();
+    let suffix = |row: &[u8]| match has_bounds {
+        true => format!("#{}", i64::from_le_bytes(row[4..12].try_into().unwrap())),
+        false => String::new(),
+    };
+    let view = engine.view(shard);
+    let mut progress = Progress::new(at % 2 == 0).within(bounds.unwrap_or_default().into());
     let (mut out, mut lo) = (Vec::new(), range.lo.to_vec());
     let whole = columns.len() == 4;
     loop {
@@ -491,6 +516,7 @@ fn found_columns(
                     Piece::Row { key, version, value } => {
                         out.push(if whole {
                             format!("{key:?}@{version}={:?}", Bytes::copy_from_slice(value))
+                                + &suffix(value)
                         } else {
                             String::new()
                         });
@@ -509,6 +535,7 @@ fn found_columns(
                                     let row =
                                         encoded(&[value(2, Scalar::Int8), value(3, Scalar::Text)]);
                                     format!("{:?}@{}={row:?}", &*key, Timestamp(version))
+                                        + &suffix(&row)
                                 }
                                 other => panic!("{other:?}"),
                             };
