@@ -295,13 +295,13 @@ impl FromStr for Numeric {
     /// special name in any case.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim_matches(|c: char| c.is_ascii_whitespace());
-        match text.to_ascii_lowercase().as_str() {
-            "nan" => return Ok(Self::NaN),
-            "infinity" | "inf" | "+infinity" | "+inf" => return Ok(Self::Infinity),
-            "-infinity" | "-inf" => return Ok(Self::NegativeInfinity),
-            _ => {}
+        if text.eq_ignore_ascii_case("nan") {
+            return Ok(Self::NaN);
         }
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+        if unsigned.eq_ignore_ascii_case("infinity") || unsigned.eq_ignore_ascii_case("inf") {
+            return Ok(if text.starts_with('-') { Self::NegativeInfinity } else { Self::Infinity });
+        }
         let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
         let is_digits = |s: &str| s.bytes().all(|b| b.is_ascii_digit());
@@ -312,8 +312,11 @@ impl FromStr for Numeric {
         if exponent.unsigned_abs() > 200_000 {
             return Err(ParseNumericError);
         }
-        let digits = format!("{whole}{fraction}");
-        let mut unscaled = BigInt::parse_bytes(digits.as_bytes(), 10).ok_or(ParseNumericError)?;
+        let digits = || whole.bytes().chain(fraction.bytes());
+        let append = |sum: u64, digit: u8| sum.checked_mul(10)?.checked_add((digit - b'0').into());
+        let long = || BigInt::parse_bytes(&digits().collect::<Vec<_>>(), 10);
+        let unscaled = digits().try_fold(0, append).map(BigInt::from).or_else(long);
+        let mut unscaled = unscaled.ok_or(ParseNumericError)?;
         if text.starts_with('-') {
             unscaled = -unscaled;
         }

@@ -11,7 +11,7 @@ mod row;
 use memchr::{memchr, memchr2, memchr3};
 
 pub use crate::copy::reader::CopyReader;
-pub use crate::copy::row::CopyRow;
+pub use crate::copy::row::{CopyRow, StoredRows};
 use crate::text::encodings::Charset;
 
 /// FORMAT.

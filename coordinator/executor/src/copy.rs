@@ -3,11 +3,14 @@
 //! - [`copy_in`] and [`copy_out`]: COPY FROM and COPY TO.
 //! - `target`: the table and its columns. `options`: the option list. `files`: files on the server
 //!   in place of the client. `skipped_rows`: ON_ERROR.
+//! - `decoder`: fields become a row. `read_ahead`: other threads parse them.
 
 pub mod copy_in;
 pub mod copy_out;
+mod decoder;
 pub mod files;
 mod options;
+mod read_ahead;
 mod serial_batch;
 mod skipped_rows;
 mod target;

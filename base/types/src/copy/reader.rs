@@ -212,7 +212,8 @@ impl CopyReader {
                 CopyFormat::Text | CopyFormat::Binary => splitter.text(),
             }
         }
-        Ok(CopyRow { line: &self.buffer[from..to], unescaped: &self.unescaped, spans: &self.spans })
+        let line = &self.buffer[from..to];
+        Ok(CopyRow { line, unescaped: &self.unescaped, spans: &self.spans, last_line: self.lines })
     }
 
     /// The rest of the data as the last row, if there is any.

@@ -22,6 +22,45 @@ pub struct CopyRow<'a> {
     pub(super) line: &'a [u8],
     pub(super) unescaped: &'a [u8],
     pub(super) spans: &'a [Span],
+    pub(super) last_line: u64,
+}
+
+/// Copies of rows, which outlast their reader's buffer.
+#[derive(Debug, Default)]
+pub struct StoredRows {
+    lines: Vec<u8>,
+    unescaped: Vec<u8>,
+    spans: Vec<Span>,
+    /// Where each row ends in those three, and its last line.
+    ends: Vec<([usize; 3], u64)>,
+}
+
+impl StoredRows {
+    /// Adds a row.
+    pub fn push(&mut self, row: &CopyRow<'_>) {
+        self.lines.extend_from_slice(row.line);
+        self.unescaped.extend_from_slice(row.unescaped);
+        self.spans.extend_from_slice(row.spans);
+        self.ends.push(([self.lines.len(), self.unescaped.len(), self.spans.len()], row.last_line));
+    }
+
+    /// The size of the rows as they came.
+    pub fn bytes(&self) -> usize {
+        self.lines.len()
+    }
+
+    /// The rows in their order.
+    pub fn iter(&self) -> impl Iterator<Item = CopyRow<'_>> {
+        self.ends.iter().scan([0; 3], |start, (end, last_line)| {
+            let start = std::mem::replace(start, *end);
+            Some(CopyRow {
+                line: &self.lines[start[0]..end[0]],
+                unescaped: &self.unescaped[start[1]..end[1]],
+                spans: &self.spans[start[2]..end[2]],
+                last_line: *last_line,
+            })
+        })
+    }
 }
 
 impl<'a> CopyRow<'a> {
@@ -61,6 +100,11 @@ impl<'a> CopyRow<'a> {
     pub fn fields(&self) -> impl ExactSizeIterator<Item = Option<&'a [u8]>> + use<'a> {
         let row = *self;
         (0..row.spans.len()).map(move |i| row.bytes(i))
+    }
+
+    /// The number of the line in which it ends. A quoted field may have several.
+    pub fn last_line(&self) -> u64 {
+        self.last_line
     }
 
     /// The row as it came, for the context of an error.

@@ -21,19 +21,19 @@ use schema::target_table::{TargetTable, check_domain, guard};
 use syntax::ast;
 use syntax::statement::copy::{Copy, CopyRows};
 use types::copy::{CopyFormat, CopyReader, CopyRow};
-use types::error::ValueError;
 use types::format_settings::FormatSettings;
-use types::value::{binary, text_input};
+use types::system::object_names::{self, ObjectNames};
 
+use crate::copy::decoder::{RowDecoder, Source, context_of_field, context_of_line, shown};
 use crate::copy::files;
 use crate::copy::options::{CopyShape, copy_options, skipped_rows};
+use crate::copy::read_ahead::{FieldParser, ReadAhead};
 use crate::copy::serial_batch::{SerialBatch, WaitingRow};
 use crate::copy::skipped_rows::SkippedRows;
 use crate::copy::target::CopyTable;
-use crate::execute::attempt::{HeldSnapshot, snapshot_for_functions};
+use crate::execute::attempt::snapshot_for_functions;
 use crate::execute::end_statement;
 use crate::locks::lock_table;
-use crate::redaction::redact;
 use crate::routine_calls::expression::Expression;
 use crate::routine_calls::with_calls;
 use crate::session::SessionState;
@@ -44,18 +44,8 @@ use crate::triggers::{Event, Written, fire_for_statement, instead_of, of_table, 
 use crate::write::insert::RowWriter;
 use crate::write::row_checks::RowChecks;
 
-/// A line is shown in an error's context up to this many bytes, as in PostgreSQL.
-const SHOWN_BYTES_MAX: usize = 100;
 /// How often a name is followed to another table after a wait for the lock.
 const ATTEMPTS_MAX: usize = 100;
-
-/// Where a visible column's value comes from.
-enum Source {
-    Field(usize),
-    Default(Option<RowExpression>),
-    /// A default that calls user-defined functions. It is computed after the row is decoded.
-    Called(Box<Expression>),
-}
 
 /// A COPY that takes data.
 pub struct CopyIn {
@@ -63,10 +53,8 @@ pub struct CopyIn {
     pub file: Option<PathBuf>,
     relation: Oid,
     reader: CopyReader,
-    rows: RowDecoder,
-    batch: SerialBatch,
-    skipped: Option<SkippedRows>,
-    writer: Writer,
+    ahead: ReadAhead,
+    loader: Loader,
     /// Whether it runs in a block of its own.
     ends_block: bool,
     /// The table, if it has triggers.
@@ -74,7 +62,20 @@ pub struct CopyIn {
     has_begun: bool,
 }
 
-/// What takes the rows.
+/// Takes the rows of the data in their order.
+struct Loader {
+    rows: RowDecoder,
+    /// Whether a default calls user-defined functions.
+    has_calls: bool,
+    batch: SerialBatch,
+    skipped: Option<SkippedRows>,
+    writer: Writer,
+}
+
+/// The lookup for the object names in the data, if it may have any.
+type Names = Option<Arc<dyn ObjectNames>>;
+
+/// What takes the decoded rows.
 enum Writer {
     Table(Box<RowWriter>),
     /// The trigger of a view, with the domains of its columns, and how many rows it has taken.
@@ -108,30 +109,6 @@ impl Writer {
             Self::View(.., count) => Ok(count),
         }
     }
-}
-
-/// From the fields of the data to visible rows.
-struct RowDecoder {
-    name: String,
-    /// Of a table.
-    target: Option<Arc<TargetTable>>,
-    /// What STABLE functions read, if any code runs. It precedes the first row.
-    _snapshot: Option<Arc<HeldSnapshot>>,
-    format: CopyFormat,
-    /// For each visible column.
-    sources: Vec<Source>,
-    /// For each field of the data: the name and type of its column.
-    fields: Vec<(String, SqlType)>,
-    /// For each field, its column's default if the data may ask for it.
-    defaults: Vec<Option<RowExpression>>,
-    /// Rows of which it is not true are left out.
-    condition: Option<RowExpression>,
-    /// Whether the next row has to name the columns.
-    header_is_due: bool,
-    /// What stands for NULL.
-    null: String,
-    /// For the texts in binary data.
-    transcoder: Option<Transcoder>,
 }
 
 /// Checks the statement and makes ready for the data. The data cannot be read twice, so the table
@@ -203,6 +180,9 @@ fn compile(session: &mut SessionState, copy: &Copy, table: CopyTable) -> Result<
             "COPY with WHERE and a user-defined function as a default",
         ));
     }
+    let types = fields.iter().map(|(_, ty)| *ty).collect();
+    let parser = Arc::new(FieldParser { format, types, transcoder: Transcoder::of(session) });
+    let ahead = ReadAhead::new(&parser, matches!(&writer, Writer::Table(it) if !it.runs_code));
     let rows = RowDecoder {
         name: table.relation.name.clone(),
         _snapshot: None,
@@ -214,16 +194,14 @@ fn compile(session: &mut SessionState, copy: &Copy, table: CopyTable) -> Result<
         condition,
         header_is_due,
         null,
-        transcoder: Transcoder::of(session),
+        parser,
     };
     Ok(CopyIn {
         file: None,
         relation: table.relation.oid,
         reader,
-        rows,
-        batch,
-        skipped,
-        writer,
+        ahead,
+        loader: Loader { rows, has_calls, batch, skipped, writer },
         ends_block: false,
         written,
         has_begun: false,
@@ -386,12 +364,12 @@ fn condition(
 impl CopyIn {
     /// The format of the data.
     pub fn format(&self) -> CopyFormat {
-        self.rows.format
+        self.loader.rows.format
     }
 
     /// Columns in the data.
     pub fn columns(&self) -> usize {
-        self.rows.fields.len()
+        self.loader.rows.fields.len()
     }
 
     /// Takes the next piece of the data.
@@ -403,7 +381,9 @@ impl CopyIn {
         Box::pin(async move {
             let session = &mut *AsOwner::in_job(session, self.relation)?;
             self.reader.push(chunk);
-            self.take_rows(session, false).await.map_err(|error| self.rows.redacted(session, error))
+            self.take_rows(session, false)
+                .await
+                .map_err(|error| self.loader.rows.redacted(session, error))
         })
     }
 
@@ -414,8 +394,8 @@ impl CopyIn {
             let taken = self.take_rows(&mut acting, true).await;
             let written = async {
                 taken?;
-                acting.notices.extend(self.skipped.as_ref().and_then(SkippedRows::total));
-                let count = self.writer.finish(&mut acting).await?;
+                acting.notices.extend(self.loader.skipped.as_ref().and_then(SkippedRows::total));
+                let count = self.loader.writer.finish(&mut acting).await?;
                 end_statement(&mut acting, &self.written).await.map(|()| count)
             };
             let mut finished: Result<u64, Report> = written.await;
@@ -423,7 +403,7 @@ impl CopyIn {
             if self.ends_block && finished.is_ok() {
                 finished = end_implicit(session, true).await.and(finished);
             }
-            finished.map_err(|error| self.rows.redacted(session, error))
+            finished.map_err(|error| self.loader.rows.redacted(session, error))
         })
     }
 
@@ -431,27 +411,17 @@ impl CopyIn {
         let decoded = self.decode_rows(session, at_end).await;
         // The error of an earlier line comes first.
         if at_end || decoded.is_err() {
-            Box::pin(self.write_batch(session)).await?;
+            Box::pin(self.loader.write_batch(session)).await?;
         }
         decoded
     }
 
     async fn before_first_row(&mut self, session: &mut SessionState) -> Result<(), Report> {
-        let runs_code = matches!(&self.writer, Writer::Table(writer) if writer.runs_code);
+        let runs_code = matches!(&self.loader.writer, Writer::Table(writer) if writer.runs_code);
         if runs_code || !self.written.is_empty() {
-            self.rows._snapshot = Some(snapshot_for_functions(session).await?);
+            self.loader.rows._snapshot = Some(snapshot_for_functions(session).await?);
         }
         fire_for_statement(session, &self.written, true).await
-    }
-
-    async fn write_batch(&mut self, session: &mut SessionState) -> Result<(), Report> {
-        for WaitingRow { visible, line_number, line } in self.batch.complete()? {
-            if let Err(report) = self.writer.add(session, visible).await {
-                let shown = context_of_line(&line, self.rows.format);
-                return Err(self.rows.with_line(report, line_number, Some(shown)));
-            }
-        }
-        Ok(())
     }
 
     async fn decode_rows(
@@ -462,238 +432,108 @@ impl CopyIn {
         if !std::mem::replace(&mut self.has_begun, true) {
             Box::pin(self.before_first_row(session)).await?;
         }
-        let has_calls = calls_routines(&self.rows.sources);
-        let names =
-            session.object_names(&self.rows.fields.iter().map(|(_, ty)| *ty).collect::<Vec<_>>());
+        let Self { reader, ahead, loader, .. } = self;
+        let names = session.object_names(&loader.rows.parser.types);
         loop {
-            let line = self.reader.line() + 1;
-            let row = if at_end { self.reader.finish() } else { self.reader.next_row() };
-            let row = match row {
+            let first = reader.line() + 1;
+            let row = match if at_end { reader.finish() } else { reader.next_row() } {
                 Ok(Some(row)) => row,
-                Ok(None) => return Ok(()),
+                Ok(None) => return loader.add_parsed(session, ahead, at_end, &names).await,
                 Err(error) => {
-                    let failed = self.reader.failed_line();
+                    loader.add_parsed(session, ahead, true, &names).await?;
+                    let failed = reader.failed_line();
                     let shown =
-                        (!failed.is_empty()).then(|| context_of_line(failed, self.rows.format));
-                    return Err(self.rows.with_line(error.report(), line, shown));
+                        (!failed.is_empty()).then(|| context_of_line(failed, loader.rows.format));
+                    return Err(loader.rows.with_line(error.report(), first, shown));
                 }
             };
-            let mut visible = match types::system::object_names::with(names.clone(), || {
-                self.rows.take(&row, &session.input_format())
-            }) {
-                Ok(None) => continue,
-                Ok(Some(visible)) => visible,
-                Err(fault) => {
-                    let (mut report, field) = *fault;
-                    if let (Some(skipped), Some(at)) = (&mut self.skipped, field)
-                        && SkippedRows::covers(&report)
-                    {
-                        let (column, value) = (&self.rows.fields[at].0, row.bytes(at).map(shown));
-                        match skipped.add(line, column, value, &mut session.notices) {
-                            Ok(()) => continue,
-                            Err(too_many) => report = too_many,
-                        }
-                    }
-                    let format = self.rows.format;
-                    let context = match field {
-                        Some(field) => context_of_field(
-                            self.rows.fields[field].0.as_str(),
-                            row.bytes(field),
-                            format,
-                        ),
-                        None => context_of_line(row.line(), format),
-                    };
-                    return Err(self.rows.with_line(report, self.reader.line(), Some(context)));
-                }
-            };
-            if has_calls && let Err(report) = self.rows.call_defaults(session, &mut visible).await {
-                return Err(self.rows.with_line(report, line, None));
+            let is_taken = ahead.offer(&row, first, || session.input_format());
+            if ahead.is_due(!is_taken) {
+                Box::pin(loader.add_parsed(session, ahead, !is_taken, &names)).await?;
             }
-            if !self.batch.defaults.is_empty() {
-                let (bytes, line) = (row.line().len(), SerialBatch::excerpt(row.line()));
-                self.batch
-                    .push(WaitingRow { visible, line_number: self.reader.line(), line }, bytes);
-                if self.batch.is_full() {
-                    Box::pin(self.write_batch(session)).await?;
-                }
-            } else if let Err(report) = self.writer.add(session, visible).await {
-                let shown = context_of_line(row.line(), self.rows.format);
-                return Err(self.rows.with_line(report, self.reader.line(), Some(shown)));
+            if !is_taken {
+                loader.add(session, (&row, first), &mut [], &names).await?;
             }
         }
     }
 }
 
-fn context_of_field(column: &str, bytes: Option<&[u8]>, format: CopyFormat) -> String {
-    match (bytes, format) {
-        (Some(bytes), CopyFormat::Text | CopyFormat::Csv) => {
-            format!(", column {column}: \"{}\"", shown(bytes))
-        }
-        (None, CopyFormat::Text | CopyFormat::Csv) => format!(", column {column}: null input"),
-        (_, CopyFormat::Binary) => format!(", column {column}"),
-    }
-}
-
-fn context_of_line(line: &[u8], format: CopyFormat) -> String {
-    if format == CopyFormat::Binary { String::new() } else { format!(": \"{}\"", shown(line)) }
-}
-
-fn shown(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes);
-    match text.char_indices().nth(SHOWN_BYTES_MAX) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text.into_owned(),
-    }
-}
-
-/// What is wrong with a row, and the field that is at fault.
-type Fault = Box<(Report, Option<usize>)>;
-
-impl RowDecoder {
-    async fn call_defaults(
-        &self,
-        session: &mut SessionState,
-        visible: &mut [Datum],
-    ) -> Result<(), Report> {
-        let view = session.view();
-        for (source, value) in self.sources.iter().zip(visible) {
-            if let Source::Called(default) = source {
-                *value = default.compute(session, &view, &[], &[]).await?;
-            }
-        }
-        Ok(())
-    }
-
-    fn redacted(&self, session: &SessionState, error: Report) -> Report {
-        // A trigger may have failed on another table.
-        let is_own = error.table.as_ref() == Some(&self.name);
-        redact(session, error, &|_, value| {
-            is_own && self.fields.iter().any(|(name, _)| *name == value.column)
-        })
-    }
-
-    fn with_line(&self, mut report: Report, line: u64, rest: Option<String>) -> Report {
-        if report.context.is_none() {
-            report.context =
-                Some(format!("COPY {}, line {line}{}", self.name, rest.unwrap_or_default()));
-        }
-        report
-    }
-
-    /// The visible row of a row of the data, unless it is a header or one that is not wanted.
-    fn take(
+impl Loader {
+    /// Adds `all` rows that were read ahead, or those that are due.
+    async fn add_parsed(
         &mut self,
-        row: &CopyRow<'_>,
-        settings: &FormatSettings,
-    ) -> Result<Option<Vec<Datum>>, Fault> {
-        if std::mem::take(&mut self.header_is_due) {
-            return self
-                .check_header(row)
-                .map(|()| None)
-                .map_err(|report| Fault::new((report, None)));
-        }
-        let visible = self.visible(row, settings)?;
-        let is_wanted = match &self.condition {
-            Some(condition) => {
-                condition.evaluate(&[&visible], &[]).map_err(|report| Fault::new((report, None)))?
-                    == Datum::Bool(true)
+        session: &mut SessionState,
+        ahead: &mut ReadAhead,
+        all: bool,
+        names: &Names,
+    ) -> Result<(), Report> {
+        while let Some(mut piece) = ahead.next_piece(all, || session.input_format()).await? {
+            for (row, parsed) in piece.rows() {
+                self.add(session, (&row.0, row.1), parsed, names).await?;
             }
-            None => true,
-        };
-        Ok(is_wanted.then_some(visible))
+        }
+        Ok(())
     }
 
-    /// The names that a header must have.
-    fn check_header(&self, row: &CopyRow<'_>) -> Result<(), Report> {
-        let bad = |message: String| Err(Report::new(SqlState::BAD_COPY_FILE_FORMAT, message));
-        if row.len() != self.fields.len() {
-            return bad(format!(
-                "wrong number of fields in header line: got {}, expected {}",
-                row.len(),
-                self.fields.len()
-            ));
+    /// Adds a row of the data, which begins in the line `first`.
+    async fn add(
+        &mut self,
+        session: &mut SessionState,
+        (row, first): (&CopyRow<'_>, u64),
+        parsed: &mut [Option<Datum>],
+        names: &Names,
+    ) -> Result<(), Report> {
+        let (format, last) = (self.rows.format, row.last_line());
+        let take = || self.rows.take(row, parsed, &session.input_format());
+        let mut visible = match object_names::with(names.clone(), take) {
+            Ok(None) => return Ok(()),
+            Ok(Some(visible)) => visible,
+            Err(fault) => {
+                let (mut report, field) = *fault;
+                if let (Some(skipped), Some(at)) = (&mut self.skipped, field)
+                    && SkippedRows::covers(&report)
+                {
+                    let (column, value) = (&self.rows.fields[at].0, row.bytes(at).map(shown));
+                    match skipped.add(first, column, value, &mut session.notices) {
+                        Ok(()) => return Ok(()),
+                        Err(too_many) => report = too_many,
+                    }
+                }
+                let context = match field {
+                    Some(at) => context_of_field(&self.rows.fields[at].0, row.bytes(at), format),
+                    None => context_of_line(row.line(), format),
+                };
+                return Err(self.rows.with_line(report, last, Some(context)));
+            }
+        };
+        if self.has_calls
+            && let Err(report) = self.rows.call_defaults(session, &mut visible).await
+        {
+            return Err(self.rows.with_line(report, first, None));
         }
-        for (at, (name, _)) in self.fields.iter().enumerate() {
-            let got = match row.bytes(at) {
-                Some(bytes) if bytes == name.as_bytes() => continue,
-                Some(bytes) => format!("\"{}\"", shown(bytes)),
-                None => format!("null value (\"{}\")", self.null),
-            };
-            return bad(format!(
-                "column name mismatch in header line field {}: got {got}, expected \"{name}\"",
-                at + 1
+        if !self.batch.defaults.is_empty() {
+            let (bytes, line) = (row.line().len(), SerialBatch::excerpt(row.line()));
+            self.batch.push(WaitingRow { visible, line_number: last, line }, bytes);
+            if self.batch.is_full() {
+                Box::pin(self.write_batch(session)).await?;
+            }
+        } else if let Err(report) = self.writer.add(session, visible).await {
+            return Err(self.rows.with_line(
+                report,
+                last,
+                Some(context_of_line(row.line(), format)),
             ));
         }
         Ok(())
     }
 
-    /// The visible row of a row of the data; with an error the field that is at fault.
-    fn visible(&self, row: &CopyRow<'_>, settings: &FormatSettings) -> Result<Vec<Datum>, Fault> {
-        let bad = |message: String| {
-            Fault::new((Report::new(SqlState::BAD_COPY_FILE_FORMAT, message), None))
-        };
-        if self.format == CopyFormat::Binary && row.len() != self.fields.len() {
-            return Err(bad(format!(
-                "row field count is {}, expected {}",
-                row.len(),
-                self.fields.len()
-            )));
+    async fn write_batch(&mut self, session: &mut SessionState) -> Result<(), Report> {
+        for WaitingRow { visible, line_number, line } in self.batch.complete()? {
+            if let Err(report) = self.writer.add(session, visible).await {
+                let shown = context_of_line(&line, self.rows.format);
+                return Err(self.rows.with_line(report, line_number, Some(shown)));
+            }
         }
-        if row.len() > self.fields.len() {
-            return Err(bad("extra data after last expected column".to_owned()));
-        }
-        if let Some((name, _)) = self.fields.get(row.len()) {
-            return Err(bad(format!("missing data for column \"{name}\"")));
-        }
-        let mut visible = Vec::with_capacity(self.sources.len());
-        for (at, source) in self.sources.iter().enumerate() {
-            visible.push(match source {
-                Source::Field(field) if row.is_default(*field) => {
-                    self.default_of(*field).map_err(|report| Fault::new((report, None)))?
-                }
-                Source::Field(field) => {
-                    let value = self.value(row, *field, settings).map_err(|error| error.report());
-                    let checked = value.and_then(|value| match &self.target {
-                        Some(target) => target.check_domain(at, &value).map(|()| value),
-                        None => Ok(value),
-                    });
-                    checked.map_err(|report| Fault::new((report, Some(*field))))?
-                }
-                Source::Default(None) | Source::Called(_) => Datum::Null,
-                Source::Default(Some(default)) => {
-                    default.evaluate(&[], &[]).map_err(|report| Fault::new((report, None)))?
-                }
-            });
-        }
-        Ok(visible)
-    }
-
-    fn default_of(&self, field: usize) -> Result<Datum, Report> {
-        let Some(Some(default)) = self.defaults.get(field) else {
-            let detail = format!("Column \"{}\" has no default value.", self.fields[field].0);
-            return Err(Report::new(
-                SqlState::BAD_COPY_FILE_FORMAT,
-                "unexpected default marker in COPY data",
-            )
-            .with_detail(detail));
-        };
-        default.evaluate(&[], &[])
-    }
-
-    #[inline]
-    fn value(
-        &self,
-        row: &CopyRow<'_>,
-        field: usize,
-        settings: &FormatSettings,
-    ) -> Result<Datum, ValueError> {
-        let ty = self.fields[field].1;
-        if self.format == CopyFormat::Binary {
-            return row.bytes(field).map_or(Ok(Datum::Null), |bytes| match &self.transcoder {
-                Some(transcoder) => binary::parse(&transcoder.decode(bytes, ty, true)?, ty),
-                None => binary::parse(bytes, ty),
-            });
-        }
-        row.text(field)?.map_or(Ok(Datum::Null), |text| text_input::parse(text, ty, settings))
+        Ok(())
     }
 }
