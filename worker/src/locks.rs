@@ -58,6 +58,8 @@ use implicit::ImplicitLocks;
 use shard::{LockId, Shard};
 use spilled::SpilledLocks;
 
+use crate::error::WorkerError;
+
 /// Parts of the table; a power of two.
 const SHARDS: usize = 64;
 
@@ -228,17 +230,22 @@ impl LockTable {
         &self.shards[(id.0 >> 40) as usize % SHARDS]
     }
 
-    /// The shard of a row, with its lock if anybody holds that.
-    fn row_shard(&self, relation: RelationId, key: &[u8]) -> (LockId, MutexGuard<'_, Shard>) {
-        let id = self.row_id(relation, key);
-        let mut shard = self.shard(id).lock();
-        self.spilled.restore(&mut shard, id, None);
-        self.implicit.restore(&mut shard, id, relation, key);
-        (id, shard)
+    /// Enters the lock of a row into its shard if it is held outside of the table, unless it covers
+    /// the `request`. Returns whether it does. A spilled lock has its true mode, so it goes before
+    /// the intent of the same row.
+    #[inline]
+    fn restore(
+        &self,
+        (shard, id): (&mut Shard, LockId),
+        row: (RelationId, &[u8]),
+        request: Option<(Owner, LockMode)>,
+    ) -> Result<bool, WorkerError> {
+        Ok(self.spilled.restore(shard, id, request)?
+            || self.implicit.restore(shard, id, row, request.map(|(owner, _)| owner))?)
     }
 
-    /// Takes the lock of a row if nobody is in the way. A spilled lock has its true mode, so it
-    /// goes before the intent of the same row.
+    /// Takes the lock of a row if nobody is in the way. A lock that cannot be read is busy, and a
+    /// wait for it fails.
     fn request_row(
         &self,
         (relation, key): (RelationId, &[u8]),
@@ -247,20 +254,25 @@ impl LockTable {
     ) -> (LockId, Request) {
         let id = self.row_id(relation, key);
         let mut shard = self.shard(id).lock();
-        if self.spilled.restore(&mut shard, id, Some((owner, mode))) {
-            return (id, Request::Already);
+        match self.restore((&mut shard, id), (relation, key), Some((owner, mode))) {
+            Ok(true) => (id, Request::Already),
+            Ok(false) => (id, shard.request(id, owner, mode)),
+            Err(_) => (id, Request::Busy),
         }
-        self.implicit.restore(&mut shard, id, relation, key);
-        (id, shard.request(id, owner, mode))
     }
 
-    /// [`Self::row_shard`] for any key.
-    fn shard_of(&self, key: &LockKey) -> (LockId, MutexGuard<'_, Shard>) {
+    /// The shard of a key, with its lock if anybody holds that.
+    fn shard_of(&self, key: &LockKey, id: LockId) -> Result<MutexGuard<'_, Shard>, WorkerError> {
+        let mut shard = self.shard(id).lock();
         if let LockKey::Row { relation, key } = key {
-            return self.row_shard(*relation, key);
+            self.restore((&mut shard, id), (*relation, key), None)?;
         }
-        let id = self.id(key);
-        (id, self.shard(id).lock())
+        Ok(shard)
+    }
+
+    /// Fails if a lock is busy only because it cannot be read. Such a row must not be skipped.
+    pub(crate) fn require_readable(&self, key: &LockKey) -> Result<(), WorkerError> {
+        self.shard_of(key, self.id(key)).map(drop)
     }
 
     /// See [`early_release`].
@@ -273,7 +285,8 @@ impl LockTable {
 
     /// The last offer of a row, unless storage has it.
     pub(crate) fn offered(&self, relation: RelationId, key: &[u8]) -> Option<Offer> {
-        let (id, mut shard) = self.row_shard(relation, key);
+        let id = self.row_id(relation, key);
+        let mut shard = self.shard(id).lock();
         shard.entry(id)?.last_offer().filter(|offer| !offer.commit.has_succeeded()).cloned()
     }
 
@@ -286,11 +299,13 @@ impl LockTable {
         mode: LockMode,
         wait: LockWait,
         may_depend: bool,
-    ) -> Result<Waiting, Request> {
+    ) -> Result<Result<Waiting, Request>, WorkerError> {
         let ticket = self.tickets.fetch_add(1, Ordering::Relaxed);
         self.add_wait(ticket, Wait::new(id, owner, key.target(), mode, wait));
         let (wake, woken) = oneshot::channel();
-        let (_, mut shard) = self.shard_of(key);
+        let mut shard = self.shard_of(key, id).inspect_err(|_| {
+            self.waits.lock().remove(&ticket);
+        })?;
         let request = match shard.entry(id) {
             Some(entry) => match entry.request(owner, mode) {
                 Request::Busy => {
@@ -307,9 +322,9 @@ impl LockTable {
         drop(shard);
         if let Some(done) = request {
             self.waits.lock().remove(&ticket);
-            return Err(done);
+            return Ok(Err(done));
         }
-        Ok(Waiting { table: Arc::clone(self), id, ticket, woken, is_taken: false })
+        Ok(Ok(Waiting { table: Arc::clone(self), id, ticket, woken, is_taken: false }))
     }
 
     fn add_wait(&self, ticket: WaitTicket, wait: Wait) {

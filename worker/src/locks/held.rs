@@ -133,6 +133,7 @@ impl Held {
     }
 
     async fn wait_for(&mut self, key: LockKey, mode: LockMode, wait: LockWait) -> Result<()> {
+        self.table.require_readable(&key)?;
         let limit = match wait.limit {
             WaitLimit::No | WaitLimit::Skip => {
                 return Err(WorkerError::LockNotAvailable(key.target()));
@@ -147,7 +148,7 @@ impl Held {
             .into_iter()
             .find(|(owner, _)| *owner == self.owner)
             .map(|(_, modes)| modes);
-        let request = match self.table.enter(&key, id, self.owner, mode, wait, self.may_depend) {
+        let request = match self.table.enter(&key, id, self.owner, mode, wait, self.may_depend)? {
             Err(done) => done,
             Ok(mut waiting) => {
                 let woken = &mut waiting.woken;

@@ -4,7 +4,9 @@
 //! A transaction that holds very many locks takes those of its further inserts out of the table
 //! once their intents are stored. While there is such a transaction, a request for a free row of a
 //! relation that it writes looks for an intent, and if there is one enters the lock for it again.
-//! Both happen under the mutex of the lock's shard.
+//! Both happen under the mutex of the lock's shard. A request of that transaction enters nothing.
+//!
+//! A prepared transaction that is recovered with very many writes gets implicit locks too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
 use parking_lot::{Mutex, RwLock};
 use rpc::locks::LockMode;
-use storage::Engine;
+use storage::{Engine, StorageError};
 
 use super::entry::{Entry, Owner};
 use super::shard::{LockId, Shard};
@@ -35,12 +37,11 @@ struct Loader {
 }
 
 impl Loader {
-    /// A row that cannot be read counts as locked.
-    fn intent(&self, relation: RelationId, key: &[u8]) -> Option<Timestamp> {
-        let mut places = self.places.range((relation, ShardId(0))..=(relation, ShardId(u32::MAX)));
-        places.find_map(|(_, shard)| {
-            self.engine.view(*shard).intent(relation, key, self.id).unwrap_or(Some(Timestamp::MIN))
-        })
+    fn intent(&self, relation: RelationId, key: &[u8]) -> Result<Option<Timestamp>, StorageError> {
+        let places = self.places.range((relation, ShardId(0))..=(relation, ShardId(u32::MAX)));
+        let of_shard =
+            |(_, shard): &(_, _)| self.engine.view(*shard).intent(relation, key, self.id);
+        places.map(of_shard).find_map(Result::transpose).transpose()
     }
 }
 
@@ -65,18 +66,30 @@ impl ImplicitLocks {
         }
     }
 
-    /// Enters the lock of a row into its shard, if it is implicit.
+    /// Enters the lock of a row into its shard if it is implicit, unless it is the `asker`'s.
+    /// Returns whether it is.
     #[inline]
-    pub(super) fn restore(&self, shard: &mut Shard, id: LockId, relation: RelationId, key: &[u8]) {
+    pub(super) fn restore(
+        &self,
+        shard: &mut Shard,
+        id: LockId,
+        (relation, key): (RelationId, &[u8]),
+        asker: Option<Owner>,
+    ) -> Result<bool, StorageError> {
         if !self.has_any.load(Ordering::SeqCst) || shard.has(id) {
-            return;
+            return Ok(false);
         }
         for loader in self.loaders.read().iter() {
-            if let Some(written) = loader.intent(relation, key) {
-                shard.insert(id, Entry::new(Owner::Transaction(loader.id), LockMode::ForUpdate));
-                return loader.restored.lock().push((id, written));
+            let Some(written) = loader.intent(relation, key)? else { continue };
+            let holder = Owner::Transaction(loader.id);
+            if asker == Some(holder) {
+                return Ok(true);
             }
+            shard.insert(id, Entry::new(holder, LockMode::ForUpdate));
+            loader.restored.lock().push((id, written));
+            break;
         }
+        Ok(false)
     }
 
     /// Returns the locks to release because the intents above `after` are undone.

@@ -89,29 +89,27 @@ impl SpilledLocks {
     }
 
     /// Enters the lock of a row into its shard if it is spilled, unless it covers the `request`.
-    /// Returns whether it does.
+    /// Returns whether it does. After an error nobody can tell who holds the lock.
     #[inline]
     pub(super) fn restore(
         &self,
         shard: &mut Shard,
         id: LockId,
         request: Option<(Owner, LockMode)>,
-    ) -> bool {
+    ) -> Result<bool, Report> {
         if !self.has_any.load(Ordering::SeqCst) || shard.has(id) {
-            return false;
+            return Ok(false);
         }
         for holder in self.holders.read().iter() {
-            // A lock that cannot be read counts as held, until its holder ends.
-            let unreadable = SpilledLock { id, modes: ModeSet::of(&ROW_MODES), number: 0 };
-            let Some(lock) = holder.find(id).unwrap_or(Some(unreadable)) else { continue };
+            let Some(lock) = holder.find(id)? else { continue };
             if request.is_some_and(|(by, mode)| by == holder.owner && lock.modes.covers(mode)) {
-                return true;
+                return Ok(true);
             }
             shard.insert(id, Entry::held_by(holder.owner, lock.modes));
             holder.restored.lock().push((id, lock.number));
             break;
         }
-        false
+        Ok(false)
     }
 
     /// Returns the locks to release because the stages of these numbers are undone.

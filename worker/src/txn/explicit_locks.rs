@@ -137,6 +137,17 @@ impl ExplicitLocks {
         })
     }
 
+    /// The locked rows.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (RelationId, Bytes)> {
+        self.locks.iter().flat_map(|(_, lock)| {
+            let (relation, keys) = match lock {
+                Lock::Rows { relation, keys, .. } => (relation, keys.as_slice()),
+                Lock::Table { relation, .. } => (relation, [].as_slice()),
+            };
+            keys.iter().map(|key| (*relation, key.clone()))
+        })
+    }
+
     /// Takes them all again. Answers the tables, which stay announced as long as they are locked.
     pub(crate) fn retake(&self, table: &Arc<LockTable>, held: &mut Held) -> Vec<AnnouncedTable> {
         let (mut tables, mut has_all) = (Vec::new(), true);

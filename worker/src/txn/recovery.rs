@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use common::ids::{RelationId, Timestamp};
 use rpc::catalog_api::Undecided;
 use rpc::locks::LockMode;
@@ -28,7 +29,7 @@ impl Core {
     /// Takes up what was open when the worker stopped: transactions without a prepare are aborted,
     /// the others get their locks back.
     pub(crate) async fn recover_transactions(self: &Arc<Self>) -> Result<()> {
-        let mut prepared = Vec::new();
+        let (mut prepared, mut locked) = (Vec::new(), Vec::new());
         let engine = Arc::clone(&self.engine);
         for recovered in read(false, move || Ok(engine.recovered()?)).await? {
             match &recovered.state {
@@ -39,7 +40,7 @@ impl Core {
                 TransactionState::Prepared { at, participants } => {
                     let participant =
                         self.participants.enter(recovered.id, NEVER_HEARD, || true)?;
-                    self.recover_explicit_locks(&participant)?;
+                    locked.extend(self.recover_explicit_locks(&participant)?);
                     participant.keep_entered(self.validator.enter_recovered(recovered.id));
                     participant.set_written();
                     participant.set_participants(participants.clone());
@@ -52,31 +53,51 @@ impl Core {
             }
         }
         for (participant, recovered) in prepared {
-            self.recover_write_locks(&participant, recovered);
+            self.recover_write_locks(&participant, recovered, &locked)?;
         }
         // A worker whose disk is full starts all the same, and serves reads.
         self.pipeline.write_deferred().await;
         Ok(())
     }
 
-    fn recover_explicit_locks(&self, participant: &Participant) -> Result<()> {
+    /// Returns the rows that it has locked.
+    fn recover_explicit_locks(
+        &self,
+        participant: &Participant,
+    ) -> Result<Vec<(RelationId, Bytes)>> {
         let locks = ExplicitLocks::load(&self.engine, participant.id)?;
         let mut held = Held::new(&self.locks, Owner::Transaction(participant.id));
         for table in locks.retake(&self.locks, &mut held) {
             participant.keep_table(LAST_STAGE, table);
         }
         participant.keep(LAST_STAGE, held);
+        let rows = locks.rows().collect();
         participant.with_explicit_locks(|explicit| *explicit = locks);
-        Ok(())
+        Ok(rows)
     }
 
     /// The log does not say whether a write left the row's key alone. It did where another
     /// transaction holds FOR KEY SHARE, so these locks are taken after all explicit ones.
-    fn recover_write_locks(&self, participant: &Participant, recovered: RecoveredTransaction) {
+    ///
+    /// The intents of a very large transaction are its locks. Nobody looks for the intent of a row
+    /// that is `locked` explicitly, so those are taken here.
+    fn recover_write_locks(
+        &self,
+        participant: &Participant,
+        RecoveredTransaction { mut keys, places, .. }: RecoveredTransaction,
+        locked: &[(RelationId, Bytes)],
+    ) -> Result<()> {
         let owner = Owner::Transaction(participant.id);
         let mut held = Held::new(&self.locks, owner);
         let mut relations = BTreeSet::new();
-        for (_, relation, key) in recovered.keys {
+        for &(place, shard) in &places {
+            relations.insert(place);
+            for (relation, key) in locked.iter().filter(|(relation, _)| *relation == place) {
+                let intent = self.engine.view(shard).intent(*relation, key, participant.id)?;
+                keys.extend(intent.map(|_| (shard, *relation, key.clone())));
+            }
+        }
+        for (_, relation, key) in keys {
             relations.insert(relation);
             let key = LockKey::row(relation, key);
             if !held.take_free(&key, LockMode::ForUpdate)
@@ -86,6 +107,9 @@ impl Core {
             }
         }
         participant.keep(LAST_STAGE, held);
+        if !places.is_empty() {
+            participant.with_held(|held| held.make_implicit(held.count(), &self.engine, places));
+        }
         // LOCK TABLE and new indexes wait for it, as for any writer.
         let state = self.cache.current();
         let has_map = |relation: &RelationId| state.partition_map(*relation).is_some();
@@ -93,6 +117,7 @@ impl Core {
             LAST_STAGE,
             self.writers.enter(&self.cache, relations.into_iter().filter(has_map), owner).1,
         );
+        Ok(())
     }
 
     /// A timestamp below which every prepare of this worker has a durable decision. The oracle has

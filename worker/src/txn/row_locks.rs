@@ -166,6 +166,7 @@ impl Core {
             if held.take_free(key, mode) {
                 return Ok(true);
             }
+            self.locks.require_readable(key)?;
             let holders = self.locks.holders(key).into_iter().map(|(owner, _)| owner);
             if !Box::pin(self.await_outcomes(holders)).await {
                 return Ok(false);

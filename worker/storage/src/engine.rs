@@ -66,8 +66,10 @@ pub struct RecoveredTransaction {
     /// Open or prepared.
     pub state: TransactionState,
     /// What a prepared one has written, each key once, in order; empty for an open one, which can
-    /// only be aborted.
+    /// only be aborted. Of very many keys, only some are here.
     pub keys: Vec<(ShardId, RelationId, Bytes)>,
+    /// Where it may have written other keys.
+    pub places: BTreeSet<(RelationId, ShardId)>,
 }
 
 /// Sizes and counts.

@@ -248,6 +248,34 @@ async fn a_recovered_prepare_has_the_locks_that_it_had() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recovered_prepare_of_very_many_rows_keeps_them_locked() {
+    const ROWS: i64 = 18_000;
+    let cluster = Cluster::start(1).await;
+    let table = cluster.table(1).await;
+    let (shared, deleted) = (ROWS - 1, ROWS + 1);
+    cluster.insert(&table, shared, Some(0)).await;
+    cluster.insert(&table, deleted, Some(0)).await;
+    let (writer, reader) = (cluster.begin().await, cluster.begin().await);
+    lock(&cluster, &table, reader, &[shared], LockMode::ForKeyShare).await.unwrap();
+    prepared(&cluster, reader, Vec::new()).await;
+    let mut writes = cluster.write(&table, deleted, None, Precondition::None);
+    let rows = (1..=ROWS).flat_map(|id| update(&cluster, &table, id, 1)).flat_map(|one| one.writes);
+    writes.writes.splice(..0, rows);
+    prepared(&cluster, writer, vec![writes]).await;
+    restart(&cluster).await;
+
+    let change = async |id| statement(&cluster, update(&cluster, &table, id, 2)).await;
+    for id in [1, shared, ROWS, deleted] {
+        assert_eq!(change(id).await, Err(SqlState::LOCK_NOT_AVAILABLE), "{id}");
+    }
+    assert_eq!(change(ROWS + 2).await, Ok(()));
+    cluster.worker(1).decide(writer, Outcome::Aborted).await.unwrap();
+    for id in [1, shared, ROWS, deleted] {
+        assert_eq!(change(id).await, Ok(()), "{id}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_decision_is_durable_before_the_others_may_forget_it() {
     let cluster = Cluster::start_with_faults(1).await;
     let table = cluster.table(1).await;

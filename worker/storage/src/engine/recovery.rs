@@ -231,19 +231,43 @@ fn replay(shared: &Shared, from: LogPosition, applied: &[LogPosition]) -> Result
     shared.append.lock().resume(tail)
 }
 
-type Keys = BTreeSet<(ShardId, RelationId, Bytes)>;
+/// So many keys of a prepared transaction are collected.
+const KEYS_MAX: usize = 16_384;
+
+/// What a prepared transaction has written.
+#[derive(Default)]
+struct Written {
+    undone: Undone,
+    keys: BTreeSet<(ShardId, RelationId, Bytes)>,
+    places: BTreeSet<(RelationId, ShardId)>,
+}
+
+impl Written {
+    /// Notes a write, unless it was undone. Returns false if only its place could be noted.
+    fn add(&mut self, (shard, relation): (ShardId, RelationId), key: &[u8], at: Timestamp) -> bool {
+        if self.keys.len() >= KEYS_MAX {
+            self.places.insert((relation, shard));
+            return false;
+        }
+        if self.undone.span_of(at).is_none() {
+            self.keys.insert((shard, relation, Bytes::copy_from_slice(key)));
+        }
+        true
+    }
+}
 
 /// The undecided transactions, with what the prepared ones have written.
 pub(super) fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, StorageError> {
     let mut found: BTreeMap<TransactionId, RecoveredTransaction> = BTreeMap::new();
-    let mut prepared: BTreeMap<TransactionId, (Undone, Keys)> = BTreeMap::new();
+    let mut prepared: BTreeMap<TransactionId, Written> = BTreeMap::new();
     for (id, entry) in shared.transactions.entries() {
         if entry.decided().is_none() {
             let state = shared.transactions.state(id);
             if matches!(state, TransactionState::Prepared { .. }) {
-                prepared.insert(id, (entry.undone, Keys::new()));
+                prepared.insert(id, Written { undone: entry.undone, ..Written::default() });
             }
-            found.insert(id, RecoveredTransaction { id, state, keys: Vec::new() });
+            let (keys, places) = Default::default();
+            found.insert(id, RecoveredTransaction { id, state, keys, places });
         }
     }
     if prepared.is_empty() {
@@ -254,42 +278,44 @@ pub(super) fn recovered(shared: &Shared) -> Result<Vec<RecoveredTransaction>, St
         let layers = shard.layers.load_full();
         let contents: Vec<_> = layers.memtables().map(Memtable::contents).collect();
         for (relation, row) in contents.iter().flat_map(|contents| contents.versions()) {
-            if let Some((undone, keys)) = row.content.tag.and_then(|tag| prepared.get_mut(&tag))
-                && undone.span_of(row.written).is_none()
-            {
-                keys.insert((id, relation, Bytes::copy_from_slice(row.key)));
+            if let Some(written) = row.content.tag.and_then(|tag| prepared.get_mut(&tag)) {
+                written.add((id, relation), row.key, row.written);
             }
         }
         if let Some(base) = &layers.base {
             add_stored_keys(base, id, &mut prepared)?;
         }
     }
-    for (id, (_, keys)) in prepared {
+    for (id, Written { keys, places, .. }) in prepared {
         if let Some(transaction) = found.get_mut(&id) {
-            transaction.keys = keys.into_iter().collect();
+            (transaction.keys, transaction.places) = (keys.into_iter().collect(), places);
         }
     }
     Ok(found.into_values().collect())
 }
 
 /// Adds the keys that prepared transactions have written in a base. It reads only the keys of the
-/// files that have their intents.
+/// files that have their intents, and only while one of them has room for more.
 fn add_stored_keys(
     base: &BaseView,
     id: ShardId,
-    prepared: &mut BTreeMap<TransactionId, (Undone, Keys)>,
+    prepared: &mut BTreeMap<TransactionId, Written>,
 ) -> Result<(), StorageError> {
     for (relation, runs) in base.relations.iter() {
+        let mut wanted = BTreeSet::new();
         let runs = runs.only(KeySpan::ALL, |slice| {
-            slice.file.summary().tags.keys().any(|tag| prepared.contains_key(tag))
+            let tags = slice.file.summary().tags.keys().filter(|tag| prepared.contains_key(tag));
+            wanted.extend(tags.clone().copied());
+            tags.count() > 0
         });
         let mut cursor =
             runs.cursor(KeySpan::ALL, false, Access::Sequential).map_err(base.error())?;
-        while cursor.step().map_err(base.error())? {
-            if let Some((undone, keys)) = cursor.stamp().tag.and_then(|tag| prepared.get_mut(&tag))
-                && undone.span_of(cursor.stamp().written).is_none()
+        while !wanted.is_empty() && cursor.step().map_err(base.error())? {
+            if let Some(tag) = cursor.stamp().tag
+                && let Some(written) = prepared.get_mut(&tag)
+                && !written.add((id, *relation), cursor.key(), cursor.stamp().written)
             {
-                keys.insert((id, *relation, Bytes::copy_from_slice(cursor.key())));
+                wanted.remove(&tag);
             }
         }
     }
