@@ -64,6 +64,9 @@ struct Known {
     /// The last count has seen no commit after this.
     counted_up_to: Timestamp,
     complete: bool,
+    /// The space that the partition took when the last count sampled it. A sample of mostly dead
+    /// versions is imprecise, so the partition is counted again once merges have halved that.
+    sampled_bytes: Option<u64>,
     /// When the last count began.
     began: Duration,
     /// Not counted again before.
@@ -129,10 +132,13 @@ impl Sizes {
     }
 
     /// Whether it must be counted; marks that it is being.
-    fn claim(&self, counted: Counted, now: Duration) -> bool {
+    fn claim(&self, counted: Counted, stored_bytes: Option<u64>, now: Duration) -> bool {
         self.update(counted, |known| {
             let tolerated = if known.size.rows < SMALL_ROWS { 0 } else { known.size.rows / 10 };
-            let is_due = !known.complete || (known.uncertain > tolerated && now >= known.next);
+            let has_shrunk =
+                stored_bytes.zip(known.sampled_bytes).is_some_and(|(is, was)| is < was / 2);
+            let is_due =
+                !known.complete || has_shrunk || (known.uncertain > tolerated && now >= known.next);
             let claimed = is_due && !known.size.is_counting;
             if claimed {
                 (known.size.is_counting, known.began) = (true, now);
@@ -172,7 +178,11 @@ mod tests {
                 known.counted_up_to = Timestamp(10);
             });
             sizes.add(Timestamp(committed), &[(counted.partition, insert)]);
-            assert_eq!(sizes.claim(counted, Duration::ZERO), is_due, "committed at {committed}");
+            assert_eq!(
+                sizes.claim(counted, None, Duration::ZERO),
+                is_due,
+                "committed at {committed}"
+            );
         }
     }
 }

@@ -100,7 +100,12 @@ impl Sizes {
                 partitions
                     .into_iter()
                     .zip(sizes)
-                    .map(|((_, id), size)| (id, size.bytes))
+                    .map(|((_, id), size)| {
+                        // Until its first count has ended, a partition would seem empty.
+                        let stored =
+                            size.stored_bytes.filter(|_| size.is_counting && size.rows == 0);
+                        (id, stored.unwrap_or(size.bytes))
+                    })
                     .collect::<Vec<_>>(),
             )
         });

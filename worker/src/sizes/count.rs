@@ -39,8 +39,11 @@ pub(crate) async fn sizes(
     let deadline = tokio::time::Instant::now() + FIRST_COUNT_WAIT;
     // Another asker's count may miss a commit that this one knows of, and is then repeated.
     let _late = tokio::time::timeout_at(deadline, await_counts(core, &found)).await;
-    for (counted, owned) in located.iter().flatten().cloned() {
-        if core.sizes.claim(counted, core.clock.monotonic()) {
+    let stored = stored_bytes(core, located.clone()).await;
+    for (at, located) in located.into_iter().enumerate() {
+        if let Some((counted, owned)) = located
+            && core.sizes.claim(counted, stored.get(at).copied().flatten(), core.clock.monotonic())
+        {
             let core = Arc::clone(core);
             common::tasks::spawn("count", async move {
                 count(Arc::clone(&core), counted, owned).await;
@@ -48,7 +51,6 @@ pub(crate) async fn sizes(
             });
         }
     }
-    let stored = stored_bytes(core, located).await;
     let _late = tokio::time::timeout_at(deadline, await_counts(core, &found)).await;
     let uncommitted = uncommitted(core);
     let size = |counted: Counted| {
@@ -148,8 +150,9 @@ async fn count(core: Arc<Core>, counted: Counted, partition: OwnedPartition) {
         (*rows, *bytes) = (*rows + row.rows, *bytes + row.bytes);
     };
     let sampling = Sampling::Sums(SAMPLED_ROWS);
-    let (rows, bytes) = match walk(&core, (space, &partition), sampling, (0.0, 0.0), add).await {
-        Ok((rows, bytes)) => (rows.round() as u64, bytes.round() as u64),
+    let walked = walk(&core, (space, &partition), sampling, (0.0, 0.0), add).await;
+    let (rows, bytes, sampled_bytes) = match walked {
+        Ok(((rows, bytes), sampled)) => (rows.round() as u64, bytes.round() as u64, sampled),
         Err(error) => {
             tracing::warn!(%error, partition = %partition.id, "a partition could not be counted");
             core.sizes.update(counted, |known| known.size.is_counting = false);
@@ -161,6 +164,7 @@ async fn count(core: Arc<Core>, counted: Counted, partition: OwnedPartition) {
     core.sizes.update(counted, |known| {
         (known.size.rows, known.size.bytes, known.size.is_counting) = (rows, bytes, false);
         (known.complete, known.counted_up_to) = (true, counted_up_to);
+        known.sampled_bytes = sampled_bytes;
         known.next = now + now.saturating_sub(began) * pause;
     });
 }

@@ -32,7 +32,7 @@ pub(crate) async fn sample(
     for partition in &core.owned(&core.cache.current(), relation) {
         let due = core.sizes.get(partition.id).size.rows as f64 * share;
         let sampling = Sampling::Rows((due.ceil() as usize).min(ROWS_MAX));
-        lowest = walk(core, (relation, partition), sampling, lowest, Lowest::offer).await?;
+        lowest = walk(core, (relation, partition), sampling, lowest, Lowest::offer).await?.0;
     }
     Ok(lowest.rows.into_sorted_vec().into_iter().map(|(_, row)| row).collect())
 }
@@ -45,7 +45,7 @@ pub(crate) async fn spread_keys(
 ) -> Result<Vec<Bytes>> {
     let spread = Spread { keys: Vec::new(), bytes: 0, step: 1 };
     let sampling = Sampling::Rows(4 * KEYS);
-    let spread = walk(core, (relation, partition), sampling, spread, Spread::offer).await?;
+    let spread = walk(core, (relation, partition), sampling, spread, Spread::offer).await?.0;
     Ok(spread.keys.into_iter().map(|(_, key)| key).collect())
 }
 

@@ -116,7 +116,8 @@ impl History {
     }
 }
 
-/// Waits until the workers have counted the table. Meanwhile the rows so far are a lower bound.
+/// Waits until the workers have counted the table. Meanwhile the partitions that are
+/// counted give a lower bound.
 async fn counted_size(placement: &Placement, source: &Source, tracked: &Tracked) -> Option<Size> {
     for _ in 0..COUNT_POLLS_MAX {
         let size = placement.size(source.directory.as_ref()).await?;

@@ -149,6 +149,11 @@ impl ColumnScan<'_> {
                 return Ok(ScanEnd::Done);
             }
             match self.step(&position, visit)? {
+                Step::Ended(end @ ScanEnd::Undecided(_)) => {
+                    // The caller goes on after its last row, which may precede what was passed.
+                    self.progress.wanted_until.clear();
+                    return Ok(end);
+                }
                 Step::Ended(end) => return Ok(end),
                 Step::At(Until::End) => return Ok(ScanEnd::Done),
                 Step::At(Until::Key(key)) => position = key,

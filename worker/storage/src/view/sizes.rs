@@ -1,5 +1,6 @@
 //! The size of a range and samples of its rows, from the memtables and a few blocks of the files.
 
+use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
 use common::ids::{RelationId, Timestamp};
@@ -79,7 +80,12 @@ impl View {
         let mut merge = Merge::of_memory(&self.layers, range)?;
         let mut reader = Reader::new(&self.transactions, Timestamp::MAX, None);
         while !merge.is_empty() && merge.next_key()? {
-            while let Some(sample) = samples.next_if(|sample| *sample.key < *merge.key()) {
+            // A settled sample counts even if its key has been written since: it may be a whole sum.
+            let is_due = |Sample { key, row, .. }: &Sample| match (**key).cmp(merge.key()) {
+                Ordering::Equal => row.is_some(),
+                order => order.is_lt(),
+            };
+            while let Some(sample) = samples.next_if(is_due) {
                 self.visit_sample(range.relation, &sample, visit)?;
             }
             scan::decide(&mut merge, &mut reader, |Version { key, content, .. }, _| {

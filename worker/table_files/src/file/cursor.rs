@@ -61,15 +61,16 @@ impl FileCursor {
         Ok((is_before || cursor.step_back()?).then_some(cursor))
     }
 
-    /// At one of the versions in the block that has a position.
+    /// At this share of the versions in the block that has a position.
     pub(super) fn in_block_of(
         file: &Arc<File>,
         position: Position<'_>,
-        random: u64,
+        share: f64,
         access: Access,
     ) -> Result<Self> {
         let (mut cursor, _) = Self::near(file, position, access)?;
-        cursor.go_to((random % cursor.blocks.block.positions.count as u64) as usize);
+        let count = cursor.blocks.block.positions.count;
+        cursor.go_to(((share * count as f64) as usize).min(count - 1));
         Ok(cursor)
     }
 

@@ -76,8 +76,8 @@ impl File {
         Ok(shares.start + within * (shares.end - shares.start))
     }
 
-    /// A cursor in the block at about this share of the keys. `random` chooses the version there.
-    pub(crate) fn cursor_at_share(self: &Arc<Self>, share: f64, random: u64) -> Result<FileCursor> {
+    /// A cursor at about this share of the keys.
+    pub(crate) fn cursor_at_share(self: &Arc<Self>, share: f64) -> Result<FileCursor> {
         let root = self.root()?;
         let (mut group, mut end) = (0, root.groups.count - 1);
         while group < end {
@@ -91,7 +91,12 @@ impl File {
         let mut key = Vec::new();
         index.last.read_key(block, &mut key);
         let last = (&*key, std::cmp::Reverse(index.last.written(block)));
-        FileCursor::in_block_of(self, last, random, Access::Once)
+        FileCursor::in_block_of(
+            self,
+            last,
+            within * index.count as f64 - block as f64,
+            Access::Once,
+        )
     }
 
     /// The index page of one of these groups.

@@ -12,6 +12,9 @@ use crate::file::{Access, ColumnBounds, FileCursor};
 use crate::rows::Width;
 use crate::version::start_of;
 
+/// A sample is made smaller if its rows would take more.
+const SAMPLE_BYTES_MAX: f64 = (16 << 20) as f64;
+
 /// A key that stands for some others.
 #[derive(Clone, Debug)]
 pub struct Sample {
@@ -41,12 +44,13 @@ impl Slice {
         count: usize,
     ) -> Result<Vec<FileCursor>> {
         let (keys, step) = (self.clamp(keys), (shares.end - shares.start) / count as f64);
-        let mut cursors = Vec::new();
+        let mut cursors: Vec<FileCursor> = Vec::new();
         for number in 0..count {
             let random = xxh3_64_with_seed(keys.start, number as u64);
             let share = shares.start + step * (number as f64 + (random >> 48) as f64 / 65_536.0);
-            let cursor = self.file.cursor_at_share(share, random)?;
-            cursors.extend(keys.contains(&cursor.key()).then_some(cursor));
+            let cursor = self.file.cursor_at_share(share)?;
+            let is_new = cursors.last().is_none_or(|last| last.position() != cursor.position());
+            cursors.extend((is_new && keys.contains(&cursor.key())).then_some(cursor));
         }
         if cursors.is_empty() {
             let first = FileCursor::at(&self.file, start_of(keys.start), Access::Once)?;
@@ -77,13 +81,13 @@ impl Runs {
         (count, sums_settled): (usize, bool),
         is_settled: impl Fn(&Slice) -> bool,
     ) -> Result<Vec<Sample>> {
-        let keys_in = |slice: &Slice, shares: &Range<f64>| {
-            let summary = slice.file.summary();
-            (shares.end - shares.start) * (summary.versions - summary.superseded) as f64
-        };
-        let of_slice = |slice: &Slice| slice.shares(keys).map(|shares| keys_in(slice, &shares));
-        let total = self.slices(keys).map(of_slice).sum::<Result<f64>>()?;
-        let spacing = (total / count.max(1) as f64).max(1.0);
+        let (mut versions, mut bytes) = (0.0, 0.0);
+        for slice in self.slices(keys) {
+            let (summary, Range { start, end }) = (slice.file.summary(), slice.shares(keys)?);
+            versions += (end - start) * summary.versions as f64;
+            bytes += (end - start) * summary.row_bytes as f64;
+        }
+        let spacing = (versions / count.max(1) as f64).max(bytes / SAMPLE_BYTES_MAX).max(1.0);
         let mut samples = Vec::new();
         for (number, run) in self.runs.iter().enumerate() {
             let newer = Self { runs: self.runs[..number].to_vec(), ..*self };
@@ -92,7 +96,7 @@ impl Runs {
                 let is_settled = summary.deletions + summary.superseded == 0
                     && newer.slices(slice.span()).next().is_none()
                     && is_settled(slice);
-                let own = keys_in(slice, &shares);
+                let own = (shares.end - shares.start) * summary.versions as f64;
                 let count = if is_settled && sums_settled { 1.0 } else { (own / spacing).ceil() };
                 let cursors = slice.sample(keys, &shares, count as usize)?;
                 let weight = own / cursors.len() as f64;
@@ -102,7 +106,10 @@ impl Runs {
                     if is_settled {
                         let row = cursor.version(None)?.value.map(|row| (row.to_vec(), mean));
                         samples.push(Sample { key, keys: weight, row });
-                    } else if newer.find(&key, Timestamp::MAX, |_| true, |_| ())?.is_none() {
+                    } else if newer.find(&key, Timestamp::MAX, |_| true, |_| ())?.is_none()
+                        // Only a key's newest version stands for it.
+                        && !(summary.superseded > 0 && cursor.step_back()? && cursor.key() == key)
+                    {
                         samples.push(Sample { key, keys: weight, row: None });
                     }
                 }
