@@ -47,8 +47,8 @@ use txn::maintenance::owners;
 /// How long the owners of an asynchronous index are asked to wait at a time.
 const FRESH_WAIT_MS: u32 = 10_000;
 
-/// How often they are asked.
-const FRESH_ATTEMPTS: usize = 360;
+/// How often they may refuse without having waited.
+const REFUSALS_MAX: usize = 360;
 
 /// Makes the entries of a proposed index and lets readers use it; drops it when that fails.
 pub(crate) async fn build(
@@ -458,7 +458,8 @@ async fn existing_entries(
     Ok(found)
 }
 
-/// The feed builds the index by itself: wait until it has everything of now.
+/// Waits until the feed, which builds the index by itself, has everything of now. That takes as long
+/// as the table is large, so only a cancel or `statement_timeout` ends the wait.
 async fn async_entries(
     session: &SessionState,
     state: &CatalogState,
@@ -466,7 +467,7 @@ async fn async_entries(
 ) -> Result<(), Report> {
     let mut now = session.coordinator.timestamp().await?;
     for group in owners(state, [index.storage]) {
-        let mut attempts = 0;
+        let mut refusals = 0;
         let mut asked = tokio::time::Instant::now();
         while !session
             .coordinator
@@ -477,10 +478,10 @@ async fn async_entries(
             // An early refusal means that the feed has built the index from a later snapshot.
             if asked.elapsed().as_millis() < u128::from(FRESH_WAIT_MS) {
                 now = session.coordinator.timestamp().await?;
+                refusals += 1;
             }
             asked = tokio::time::Instant::now();
-            attempts += 1;
-            if attempts >= FRESH_ATTEMPTS {
+            if refusals >= REFUSALS_MAX {
                 return Err(Report::new(
                     SqlState::QUERY_CANCELED,
                     format!("index \"{}\" did not become complete in time", index.name),
