@@ -62,6 +62,35 @@ pub struct SessionInfo {
     /// Of a replication connection that streams: how far it has sent.
     #[serde(default)]
     pub sent_lsn: Option<u64>,
+    #[serde(default)]
+    pub copy: Option<RunningCopy>,
+}
+
+/// How far a session is with a COPY, as `pg_stat_progress_copy` shows it.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RunningCopy {
+    /// 0 for a query.
+    pub table: Oid,
+    pub is_from: bool,
+    /// Whether the data are in a file of the server.
+    pub has_file: bool,
+    pub bytes: u64,
+    /// Of a file that is read; otherwise 0.
+    pub bytes_total: u64,
+    pub rows: u64,
+    /// Left out by WHERE, and by ON_ERROR.
+    pub rows_excluded: u64,
+    pub rows_skipped: u64,
+}
+
+impl RunningCopy {
+    /// The names of its command and of its source or target.
+    pub fn names(&self) -> [&'static str; 2] {
+        [
+            if self.is_from { "COPY FROM" } else { "COPY TO" },
+            if self.has_file { "FILE" } else { "PIPE" },
+        ]
+    }
 }
 
 /// How far a session is with an index, as `pg_stat_progress_create_index` shows it.

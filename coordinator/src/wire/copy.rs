@@ -12,7 +12,6 @@ use compiler::bound::OutputColumn;
 use executor::copy::copy_in::CopyIn;
 use executor::copy::copy_out::CopyOut;
 use executor::copy::files;
-use executor::result::stream::ResultStream;
 use executor::session::SessionState;
 use futures::StreamExt;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
@@ -48,6 +47,8 @@ struct Data {
     encoding: Charset,
     scratch: Vec<u8>,
     spans: Vec<Option<Range<usize>>>,
+    /// Of all lines so far.
+    bytes: u64,
 }
 
 impl Data {
@@ -65,6 +66,7 @@ impl Data {
             encoding,
             scratch: Vec::new(),
             spans: Vec::new(),
+            bytes: 0,
         }
     }
 
@@ -75,11 +77,12 @@ impl Data {
         Ok(header)
     }
 
-    /// Converts the line at the end of `out`.
-    fn encode(&self, start: usize, out: &mut Vec<u8>) -> Result<(), Report> {
+    /// Converts and counts the line at the end of `out`.
+    fn encode(&mut self, start: usize, out: &mut Vec<u8>) -> Result<(), Report> {
         if self.encoding.converts() {
             self.encoding.encode(&out.split_off(start), out)?;
         }
+        self.bytes += (out.len() - start) as u64;
         Ok(())
     }
 
@@ -151,6 +154,8 @@ impl Client {
 
     async fn copy_from_file(&mut self, mut copy: CopyIn, path: &Path) -> Result<(), Failure> {
         let mut file = files::open(path).await?;
+        let bytes = file.metadata().await.map_or(0, |metadata| metadata.len());
+        copy.progress.update(|shown| shown.bytes_total = bytes);
         let guard = Guard::new(&self.session, true);
         let mut chunk = vec![0; FILE_CHUNK_BYTES];
         loop {
@@ -194,11 +199,11 @@ impl Client {
     }
 
     /// COPY … TO STDOUT.
-    pub(super) async fn copy_out(&mut self, copy: CopyOut) -> Result<(), Failure> {
-        let CopyOut { file, options, columns, mut rows } = copy;
-        if let Some(path) = file {
-            return self.copy_to_file((options, columns, rows), &path).await;
+    pub(super) async fn copy_out(&mut self, mut copy: CopyOut) -> Result<(), Failure> {
+        if let Some(path) = copy.file.take() {
+            return self.copy_to_file(copy, &path).await;
         }
+        let CopyOut { options, columns, mut rows, progress, .. } = copy;
         let (format, count, formats) = shape(options.format, columns.len());
         self.connection.put(&PgWireBackendMessage::CopyOutResponse(CopyOutResponse::new(
             format, count, formats,
@@ -223,9 +228,11 @@ impl Client {
                 })?;
                 count += 1;
                 if self.connection.pending() >= FLUSH_BYTES {
+                    progress.update(|shown| (shown.rows, shown.bytes) = (count, data.bytes));
                     guard.flush_if_much(&mut self.connection).await?;
                 }
             }
+            progress.update(|shown| (shown.rows, shown.bytes) = (count, data.bytes));
         }
         if is_binary {
             self.connection.put_raw(b'd', |out| {
@@ -238,11 +245,8 @@ impl Client {
         Ok(())
     }
 
-    async fn copy_to_file(
-        &mut self,
-        (options, columns, mut rows): (CopyOptions, Arc<[OutputColumn]>, ResultStream),
-        path: &Path,
-    ) -> Result<(), Failure> {
+    async fn copy_to_file(&mut self, copy: CopyOut, path: &Path) -> Result<(), Failure> {
+        let CopyOut { options, columns, mut rows, progress, .. } = copy;
         let failed = |error: std::io::Error| {
             files::failed(&error, &format!("could not write to file \"{}\"", path.display()))
         };
@@ -261,6 +265,7 @@ impl Client {
                 }
             }
             count += batch.num_rows() as u64;
+            progress.update(|shown| (shown.rows, shown.bytes) = (count, data.bytes));
         }
         data.writer.trailer(&mut out);
         file.write_all(&out).await.map_err(failed)?;

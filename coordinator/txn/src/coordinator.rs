@@ -19,8 +19,8 @@ use common::tasks::Flag;
 use parking_lot::Mutex;
 use rpc::catalog_api::CatalogApi;
 use rpc::coordinator_api::{
-    ActivityState, CoordinatorApi, IndexBuild, Notified, SessionEnd, SessionInfo, SessionLock,
-    SessionTls, StatementInfo,
+    ActivityState, CoordinatorApi, IndexBuild, Notified, RunningCopy, SessionEnd, SessionInfo,
+    SessionLock, SessionTls, StatementInfo,
 };
 use rpc::directory::{CoordinatorDirectory, WorkerDirectory};
 use rpc::statistics::{Statistics, StatisticsCall};
@@ -102,6 +102,8 @@ pub struct ConnectedSession {
     pub effects: Effects,
     /// How far it is with an index.
     pub index_build: Mutex<Option<IndexBuild>>,
+    /// How far it is with a COPY.
+    pub copy: Mutex<Option<RunningCopy>>,
     /// See [`SessionInfo::sent_lsn`].
     pub sent_lsn: Mutex<Option<u64>>,
 }
@@ -131,6 +133,7 @@ impl ConnectedSession {
             state_micros: activity.state_micros,
             tls: self.tls.get().cloned(),
             index_build: self.index_build.lock().clone(),
+            copy: *self.copy.lock(),
             sent_lsn: *self.sent_lsn.lock(),
             exported_snapshots: self
                 .exported_snapshots
@@ -450,6 +453,7 @@ impl Coordinator {
             exported_snapshots: Mutex::default(),
             effects: Effects::default(),
             index_build: Mutex::default(),
+            copy: Mutex::default(),
             sent_lsn: Mutex::default(),
             activity: Mutex::new(Activity {
                 state: ActivityState::Idle,

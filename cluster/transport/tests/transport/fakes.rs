@@ -737,6 +737,7 @@ pub(crate) fn session() -> SessionInfo {
         tls: None,
         exported_snapshots: vec!["snapshot".to_owned()],
         index_build: None,
+        copy: None,
         sent_lsn: None,
     }
 }

@@ -16,6 +16,7 @@ use functions::domains::Guard;
 use functions::evaluation::call_order::RowCalls;
 use functions::routines::has_call;
 use futures::future::BoxFuture;
+use rpc::coordinator_api::RunningCopy;
 use schema::privileges::{check_expression, refused_in_tables};
 use schema::target_table::{TargetTable, check_domain, guard};
 use syntax::ast;
@@ -27,6 +28,7 @@ use types::system::object_names::{self, ObjectNames};
 use crate::copy::decoder::{RowDecoder, Source, context_of_field, context_of_line, shown};
 use crate::copy::files;
 use crate::copy::options::{CopyShape, copy_options, skipped_rows};
+use crate::copy::progress::Progress;
 use crate::copy::read_ahead::{FieldParser, ReadAhead};
 use crate::copy::serial_batch::{SerialBatch, WaitingRow};
 use crate::copy::skipped_rows::SkippedRows;
@@ -51,6 +53,7 @@ const ATTEMPTS_MAX: usize = 100;
 pub struct CopyIn {
     /// The file of the server that has the data; otherwise the client sends them.
     pub file: Option<PathBuf>,
+    pub progress: Progress,
     relation: Oid,
     reader: CopyReader,
     ahead: ReadAhead,
@@ -67,6 +70,8 @@ struct Loader {
     rows: RowDecoder,
     /// Whether a default calls user-defined functions.
     has_calls: bool,
+    /// The rows that the condition has left out.
+    excluded: u64,
     batch: SerialBatch,
     skipped: Option<SkippedRows>,
     writer: Writer,
@@ -103,6 +108,13 @@ impl Writer {
         }
     }
 
+    fn count(&self) -> u64 {
+        match self {
+            Self::Table(writer) => writer.count,
+            Self::View(.., count) => *count,
+        }
+    }
+
     async fn finish(self, session: &mut SessionState) -> Result<u64, Report> {
         match self {
             Self::Table(writer) => writer.finish(session).await,
@@ -126,6 +138,7 @@ pub async fn begin(session: &mut SessionState, copy: &Copy) -> Result<CopyIn, Re
         let table = CopyTable::find(session, name, columns, true)?;
         if std::mem::replace(&mut locked, table.relation.oid) == locked {
             let copy = compile(&mut *AsOwner::in_job(session, locked)?, copy, table)?;
+            copy.progress.update(|shown| shown.has_file = file.is_some());
             return Ok(CopyIn { file, ends_block, ..copy });
         }
     }
@@ -196,12 +209,14 @@ fn compile(session: &mut SessionState, copy: &Copy, table: CopyTable) -> Result<
         null,
         parser,
     };
+    let running = RunningCopy { table: table.relation.oid, is_from: true, ..Default::default() };
     Ok(CopyIn {
         file: None,
+        progress: Progress::begin(session, running),
         relation: table.relation.oid,
         reader,
         ahead,
-        loader: Loader { rows, has_calls, batch, skipped, writer },
+        loader: Loader { rows, has_calls, excluded: 0, batch, skipped, writer },
         ends_block: false,
         written,
         has_begun: false,
@@ -380,6 +395,7 @@ impl CopyIn {
     ) -> BoxFuture<'a, Result<(), Report>> {
         Box::pin(async move {
             let session = &mut *AsOwner::in_job(session, self.relation)?;
+            self.progress.update(|shown| shown.bytes += chunk.len() as u64);
             self.reader.push(chunk);
             self.take_rows(session, false)
                 .await
@@ -413,6 +429,10 @@ impl CopyIn {
         if at_end || decoded.is_err() {
             Box::pin(self.loader.write_batch(session)).await?;
         }
+        self.progress.update(|shown| {
+            (shown.rows, shown.rows_excluded) = (self.loader.writer.count(), self.loader.excluded);
+            shown.rows_skipped = self.loader.skipped.as_ref().map_or(0, |skipped| skipped.count);
+        });
         decoded
     }
 
@@ -483,10 +503,14 @@ impl Loader {
         parsed: &mut [Option<Datum>],
         names: &Names,
     ) -> Result<(), Report> {
-        let (format, last) = (self.rows.format, row.last_line());
+        let (format, last, is_header) =
+            (self.rows.format, row.last_line(), self.rows.header_is_due);
         let take = || self.rows.take(row, parsed, &session.input_format());
         let mut visible = match object_names::with(names.clone(), take) {
-            Ok(None) => return Ok(()),
+            Ok(None) => {
+                self.excluded += u64::from(!is_header);
+                return Ok(());
+            }
             Ok(Some(visible)) => visible,
             Err(fault) => {
                 let (mut report, field) = *fault;

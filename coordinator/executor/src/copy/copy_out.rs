@@ -7,6 +7,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use compiler::bound::{BoundStatement, OutputColumn};
 use futures::future::BoxFuture;
+use rpc::coordinator_api::RunningCopy;
 use schema::privileges;
 use syntax::ast::{Expr, ObjectName, Select, Source};
 use syntax::parse::ParsedStatement;
@@ -16,6 +17,7 @@ use types::copy::CopyOptions;
 
 use crate::copy::files;
 use crate::copy::options::{CopyShape, copy_options};
+use crate::copy::progress::Progress;
 use crate::copy::target::CopyTable;
 use crate::prepared::Prepared;
 use crate::read::by_rows::Wanted;
@@ -31,6 +33,7 @@ pub struct CopyOut {
     pub options: CopyOptions,
     pub columns: Arc<[OutputColumn]>,
     pub rows: ResultStream,
+    pub progress: Progress,
 }
 
 /// Checks the statement and starts the query.
@@ -69,6 +72,7 @@ pub fn begin<'a>(
             .flat_map(|relation| &relation.columns)
             .map(|column| column.name.as_str())
             .collect();
+        let table = relation.as_ref().map(|relation| relation.oid).unwrap_or_default();
         let relation = relation.as_deref().map_or("", |relation| &relation.name);
         let shape = CopyShape {
             relation,
@@ -78,8 +82,10 @@ pub fn begin<'a>(
             client_encoding: session.settings.client_encoding(),
         };
         let options = copy_options(&copy.options, &shape)?;
+        let running = RunningCopy { table, has_file: file.is_some(), ..Default::default() };
+        let progress = Progress::begin(session, running);
         let rows = rows_of(session, &prepared).await?;
-        Ok(CopyOut { file, options, columns: Arc::clone(prepared.columns()), rows })
+        Ok(CopyOut { file, options, columns: Arc::clone(prepared.columns()), rows, progress })
     })
 }
 

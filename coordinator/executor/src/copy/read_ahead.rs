@@ -1,18 +1,23 @@
 //! Parses the fields of a large COPY on other threads, while its session writes the earlier rows.
 //!
-//! Those threads only do what the session would do with the same result. A field that they cannot
-//! parse is left to the session, which so reports each error in the order of the data.
+//! Those threads only do what the session would do with the same result. They stop at a field that
+//! they cannot parse, and once the values are large. The rest is left to the session, which so
+//! reports each error in the order of the data.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::datum::Datum;
 use common::error::Report;
+use common::numeric::Numeric;
+use common::tasks::interrupt;
 use common::types::SqlType;
 use tokio::task::JoinHandle;
 use types::copy::{CopyFormat, CopyRow, StoredRows};
 use types::error::ValueError;
 use types::format_settings::FormatSettings;
+use types::size::content_bytes;
 use types::system::object_names;
 use types::value::{binary, text_input};
 
@@ -21,6 +26,8 @@ use crate::transcoder::Transcoder;
 /// A thread gets about so many bytes of the data at a time, and no longer row. Reading ahead begins
 /// after as many.
 const PIECE_BYTES: usize = 128 << 10;
+/// A short field can stand for a large value, as with `char(n)`.
+const PARSED_BYTES_MAX: usize = 4 * PIECE_BYTES;
 /// The session cannot write the rows of more threads.
 const PIECES_MAX: usize = 8;
 
@@ -41,6 +48,8 @@ pub(super) struct ReadAhead {
     threads: usize,
     filling: Piece,
     parsing: VecDeque<JoinHandle<Piece>>,
+    /// Interrupts the threads.
+    is_dropped: Arc<AtomicBool>,
 }
 
 /// Neighbouring rows.
@@ -72,15 +81,37 @@ impl FieldParser {
     }
 
     /// Only the session can look up the names of objects.
-    fn parse(&self, mut piece: Piece, settings: &FormatSettings) -> Piece {
+    fn parse(&self, piece: &mut Piece, settings: &FormatSettings) {
         let has_names: Vec<_> = self.types.iter().map(|ty| object_names::are_in(*ty)).collect();
         piece.values.reserve(piece.lines.len() * self.types.len());
+        let mut bytes = 0;
         for row in piece.rows.iter() {
-            piece.values.extend(has_names.iter().enumerate().map(|(field, has_names)| {
-                if *has_names { None } else { self.value(&row, field, settings).ok() }
-            }));
+            for (field, has_names) in has_names.iter().enumerate() {
+                interrupt::tick();
+                let value = (!has_names).then(|| self.value(&row, field, settings));
+                let Ok(value) = value.transpose() else { return };
+                bytes += value.as_ref().map_or(0, owned_bytes);
+                piece.values.push(value);
+                if bytes > PARSED_BYTES_MAX {
+                    return;
+                }
+            }
         }
-        piece
+    }
+}
+
+/// [`content_bytes`], with the digits of long numbers.
+fn owned_bytes(value: &Datum) -> usize {
+    match value {
+        Datum::Numeric(Numeric::Finite(it)) => it.as_bigint_and_scale().0.bits() as usize / 8,
+        Datum::Array(elements) => elements.iter().map(owned_bytes).sum(),
+        other => content_bytes(other),
+    }
+}
+
+impl Drop for ReadAhead {
+    fn drop(&mut self) {
+        self.is_dropped.store(true, Ordering::Relaxed);
     }
 }
 
@@ -95,6 +126,7 @@ impl ReadAhead {
             threads,
             filling: Piece::default(),
             parsing: VecDeque::new(),
+            is_dropped: Arc::default(),
         }
     }
 
@@ -146,9 +178,14 @@ impl ReadAhead {
     }
 
     fn start(&mut self, settings: FormatSettings) {
-        let (parser, piece) = (Arc::clone(&self.parser), std::mem::take(&mut self.filling));
-        self.parsing
-            .push_back(common::tasks::spawn_blocking(move || parser.parse(piece, &settings)));
+        let (parser, mut piece) = (Arc::clone(&self.parser), std::mem::take(&mut self.filling));
+        let signal = Arc::clone(&self.is_dropped);
+        self.parsing.push_back(common::tasks::spawn_blocking(move || {
+            // The session meets the same limits, and reports them.
+            let _interrupted = interrupt::run(signal, || parser.parse(&mut piece, &settings));
+            piece.values.resize(piece.lines.len() * parser.types.len(), None);
+            piece
+        }));
     }
 }
 

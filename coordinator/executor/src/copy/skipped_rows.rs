@@ -19,7 +19,7 @@ pub(super) enum Verbosity {
 
 /// The rows that a COPY has left out.
 pub(super) struct SkippedRows {
-    count: u64,
+    pub(super) count: u64,
     /// `REJECT_LIMIT`.
     limit: Option<u64>,
     verbosity: Verbosity,

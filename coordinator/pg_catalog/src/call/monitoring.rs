@@ -14,7 +14,7 @@ use common::error::Report;
 use common::ids::{GroupId, Oid};
 use common::sqlstate::SqlState;
 use futures::future::join_all;
-use rpc::coordinator_api::{IndexBuild, SessionInfo};
+use rpc::coordinator_api::{IndexBuild, RunningCopy, SessionInfo};
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use schema::privileges::denied;
 use txn::sequences::wait;
@@ -93,10 +93,12 @@ fn listing(logs: Vec<Log>) -> Datum {
     Datum::Array(logs.into_iter().flatten().flat_map(row).collect())
 }
 
-/// Only index builds report their progress. Those of other roles show no relation or counters.
+/// Only index builds and COPY report their progress. Those of other roles show no relation or
+/// counters.
 fn progress(system: &SystemContext, command: &str) -> Result<Datum, Report> {
-    let sessions = match (command.to_ascii_uppercase().as_str(), &system.coordinator) {
-        ("CREATE INDEX", Some(coordinator)) => {
+    let name = command.to_ascii_uppercase();
+    let sessions = match (name.as_str(), &system.coordinator) {
+        ("CREATE INDEX" | "COPY", Some(coordinator)) => {
             wait(async { Ok(coordinator.all_sessions().await) })?
         }
         ("CREATE INDEX" | "VACUUM" | "ANALYZE" | "CLUSTER" | "BASEBACKUP" | "COPY", _) => {
@@ -109,12 +111,15 @@ fn progress(system: &SystemContext, command: &str) -> Result<Datum, Report> {
     };
     let state = &system.catalog;
     let row = |session: SessionInfo| {
-        let build = session.index_build?;
+        let (table, counters) = match name.as_str() {
+            "COPY" => session.copy.map(|copy| (copy.table, copy_counters(copy)))?,
+            _ => session.index_build.map(|build| (build.table, counters(&build)))?,
+        };
         let database = state.database_named(&session.database)?.oid;
         let mut row = vec![Datum::Int4(session.pid), Datum::Oid(database.0)];
         if state.has_privileges_of(system.settings.role, session.role) {
-            row.push(Datum::Oid(build.table.0));
-            row.extend(counters(&build).map(Datum::Int8));
+            row.push(Datum::Oid(table.0));
+            row.extend(counters.map(Datum::Int8));
         }
         row.resize(3 + PARAMETERS, Datum::Null);
         Some(row)
@@ -135,4 +140,12 @@ fn counters(build: &IndexBuild) -> [i64; PARAMETERS] {
     all[11] = build.rows.cast_signed();
     all[12] = build.rows_done.cast_signed();
     all
+}
+
+/// The same of a COPY.
+fn copy_counters(copy: RunningCopy) -> [i64; PARAMETERS] {
+    let (command, kind) = (if copy.is_from { 1 } else { 2 }, if copy.has_file { 1 } else { 3 });
+    let RunningCopy { bytes, bytes_total, rows, rows_excluded, rows_skipped, .. } = copy;
+    let known = [bytes, bytes_total, rows, rows_excluded, command, kind, rows_skipped];
+    std::array::from_fn(|at| known.get(at).map_or(0, |count| count.cast_signed()))
 }

@@ -12,6 +12,7 @@ pub(crate) mod extensions;
 pub(crate) mod functions;
 pub(crate) mod locks;
 pub(crate) mod policies;
+mod progress;
 pub(crate) mod publications;
 pub(crate) mod relations;
 pub(crate) mod roles;
@@ -102,7 +103,8 @@ fn of_cluster(name: &str) -> RowSource {
         "pg_stats" => column_statistics::pg_stats,
         "pg_stat_statements" => usage::pg_stat_statements,
         "pg_stat_database" => databases::pg_stat_database,
-        "pg_stat_progress_create_index" => activity::pg_stat_progress_create_index,
+        "pg_stat_progress_copy" => progress::pg_stat_progress_copy,
+        "pg_stat_progress_create_index" => progress::pg_stat_progress_create_index,
         "pg_stat_activity" => activity::pg_stat_activity,
         "pg_stat_ssl" => activity::pg_stat_ssl,
         "pg_stat_gssapi" => activity::pg_stat_gssapi,

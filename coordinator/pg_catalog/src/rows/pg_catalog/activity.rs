@@ -18,7 +18,7 @@ use schema::settings::DescribedSetting;
 use types::format_settings::TimeZone;
 
 use super::locks::{all_waits, lock_type, transaction_number};
-use crate::rows::{FALSE, NULL, Reading, Row, big, oid, text};
+use crate::rows::{FALSE, NULL, Reading, Row, oid, text};
 
 pub(crate) fn pg_settings(reading: &Reading<'_>) -> Vec<Row> {
     settings(reading.system)
@@ -275,45 +275,6 @@ pub(crate) fn pg_timezone_names(reading: &Reading<'_>) -> Vec<Row> {
         ])
     };
     types::datetime::zone::names().filter_map(row).collect()
-}
-
-/// The index builds of all coordinators. As in PostgreSQL, the details are for those who have the
-/// privileges of the session's role.
-pub(crate) fn pg_stat_progress_create_index(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
-    async move {
-        let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
-        let (state, role, zero) =
-            (reading.catalog, reading.system.settings.role, || Datum::Int8(0));
-        let row = |session: SessionInfo| {
-            let (build, database) = (
-                session.index_build?,
-                state.database_named(&session.database).map_or(NULL, |known| oid(known.oid)),
-            );
-            let mut row = vec![Datum::Int4(session.pid), database, text(session.database)];
-            if state.has_privileges_of(role, session.role) {
-                row.extend([
-                    oid(build.table),
-                    oid(build.index),
-                    text(build.command),
-                    text(build.phase),
-                ]);
-                row.extend([
-                    zero(),
-                    zero(),
-                    zero(),
-                    zero(),
-                    zero(),
-                    big(build.rows),
-                    big(build.rows_done),
-                    zero(),
-                    zero(),
-                ]);
-            }
-            Some(row)
-        };
-        coordinator.all_sessions().await.into_iter().filter_map(row).collect()
-    }
-    .boxed()
 }
 
 /// NULL for a statement without a result.
