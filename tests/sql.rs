@@ -3,5 +3,7 @@
 mod column_scans;
 mod differential;
 mod interrupts;
+mod large_copy;
+mod large_tables;
 mod memory;
 mod migrations;

@@ -2,7 +2,9 @@
 //! no process grows with their data.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod constraints;
 mod extremes;
+mod locks;
 
 use std::time::Duration;
 
@@ -282,6 +284,20 @@ fn the_rows_of_a_large_update_stay_locked_in_their_modes() {
     assert_eq!(exclusive, [false, false, true, true]);
     writer.execute("COMMIT").unwrap();
     assert_eq!([1, 4].map(|id| is_free(id, "UPDATE")), [true; 2]);
+}
+
+#[test]
+fn short_fields_of_large_values_are_not_all_parsed_ahead() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("rows");
+    let rows: String = (1..=24_000).map(|id| format!("{id}\tx\n")).collect();
+    std::fs::write(&file, rows).unwrap();
+    with_one_process(|watched| {
+        watched.expect(&[
+            ("CREATE TABLE t (id int PRIMARY KEY, c char(100000))", "CREATE TABLE"),
+            (&format!("COPY t FROM '{}' WHERE id % 1000 = 0", file.display()), "COPY 24"),
+        ]);
+    });
 }
 
 #[test]

@@ -23,6 +23,7 @@ pub mod schema_events;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use batch::memory::SpillList;
 use binder::definitions::columns_of;
 use catalog::objects::triggers::Trigger;
 use catalog::objects::{Generated, Table, View};
@@ -125,7 +126,7 @@ pub(crate) struct Round {
     written: Vec<Written>,
     assigned: Assigned,
     /// The rows that AFTER triggers must know of.
-    pub events: Vec<RowEvent>,
+    pub events: SpillList<RowEvent>,
     /// The constraints whose actions have run in it, each with the number of its first task.
     pub actions: HashSet<(Oid, usize)>,
     /// How many events there were after each of its actions.
@@ -177,7 +178,10 @@ pub(crate) async fn after_statement(
     session: &mut SessionState,
     rounds: Vec<Round>,
 ) -> Result<(), Report> {
-    rounds.iter().try_for_each(|round| keep_changed(session, &round.events))?;
+    for round in &rounds {
+        let mut follows_move = false;
+        round.events.visit(|piece| keep_changed(session, piece, &mut follows_move))?;
+    }
     let (own, mut rounds) = (session.statement.assigned.clone(), rounds.into_iter());
     let mut all_assigned = Assigned::new();
     while let Some(Round { mut written, assigned, events, .. }) = rounds.next() {
@@ -478,13 +482,16 @@ pub(crate) fn after_row_events(
 }
 
 /// Keeps the rows that triggers read as tables, with those of tables that inherit.
-fn keep_changed(session: &mut SessionState, events: &[RowEvent]) -> Result<(), Report> {
+fn keep_changed(
+    session: &mut SessionState,
+    events: &[RowEvent],
+    follows_move: &mut bool,
+) -> Result<(), Report> {
     let view = session.view();
-    let mut follows_move = false;
     for event in events {
         // An UPDATE that moves a row to another partition deletes and inserts it.
-        let is_move = event.moved_to.is_some() || (follows_move && event.old.is_none());
-        follows_move = event.moved_to.is_some();
+        let is_move = event.moved_to.is_some() || (*follows_move && event.old.is_none());
+        *follows_move = event.moved_to.is_some();
         let Some(target) = session.target_table(&view, event.table)? else { continue };
         let own = Some(Arc::clone(&target.table))
             .filter(|table| table.triggers.iter().any(Trigger::has_transition_tables));

@@ -4,15 +4,17 @@ pub(crate) mod duplicate_keys;
 
 use std::collections::BTreeMap;
 
-use batch::memory::Reservation;
+use batch::memory::{Reservation, Spillable};
 use bytes::Bytes;
 use catalog::objects::PartitionMap;
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::{GroupId, Oid, RelationId};
+use functions::sizes::row_bytes;
 use partition::bounds::Bounds;
 use rpc::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
+use serde::{Deserialize, Serialize};
 
 use crate::notes::{Note, Notes};
 use crate::rerouting::has_moved;
@@ -49,6 +51,7 @@ pub struct WriteSet {
     rows: usize,
     /// What foreign keys must know of the rows.
     events: Vec<RowEvent>,
+    event_bytes: usize,
     /// The new keys of the rows that an UPDATE takes from their old ones.
     new_keys: BTreeMap<(RelationId, Bytes), Bytes>,
     /// Of a set that has grown large: see [`Self::reserve`].
@@ -169,6 +172,7 @@ impl WriteSet {
 
     /// Notes a row that foreign keys must know of.
     pub(crate) fn add_event(&mut self, event: RowEvent) {
+        self.event_bytes += size_of::<RowEvent>() + event.heap_bytes();
         self.events.push(event);
     }
 
@@ -200,7 +204,13 @@ impl WriteSet {
 
     /// The rows that foreign keys must know of; they are not given again.
     pub fn take_events(&mut self) -> Vec<RowEvent> {
+        self.event_bytes = 0;
         std::mem::take(&mut self.events)
+    }
+
+    /// Memory that its events take. They have the old rows, which may be far larger than the writes.
+    pub fn event_bytes(&self) -> usize {
+        self.event_bytes
     }
 
     /// Memory that it takes, roughly.
@@ -360,7 +370,7 @@ impl Refusal {
 }
 
 /// A row that a statement wrote.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RowEvent {
     pub table: Oid,
     /// The key space that the table had when the row was written.
@@ -380,4 +390,11 @@ pub struct RowEvent {
     /// In a statement of several parts: the table that the row's part names. Only that table's
     /// transition tables get the row.
     pub part_target: Option<Oid>,
+}
+
+impl Spillable for RowEvent {
+    fn heap_bytes(&self) -> usize {
+        let rows = [&self.old, &self.new, &self.moved_to].into_iter().flatten();
+        self.key.len() + rows.map(|row| row_bytes(row)).sum::<usize>()
+    }
 }

@@ -9,6 +9,7 @@
 //! undone at once, so that its locks are free.
 
 pub mod deferred;
+pub mod tasks;
 
 use std::sync::Arc;
 
@@ -27,7 +28,8 @@ use crate::coordinator::Coordinator;
 use crate::exported_snapshots::Exporter;
 use crate::snapshots::Snapshot;
 use crate::transaction::{Committed, Mark, SerializableReads, Transaction, late_refusal};
-use crate::transaction_block::deferred::{Deferred, DeferredMark, Orphans, Task};
+use crate::transaction_block::deferred::{Deferred, DeferredMark, Orphans};
+use crate::transaction_block::tasks::{Task, Tasks};
 use crate::used_tables::UsedTables;
 
 struct Savepoint {
@@ -552,8 +554,8 @@ impl TransactionBlock {
     }
 
     /// Takes what waits, of these constraints or of all.
-    pub fn take_deferred(&mut self, constraints: Option<&[Oid]>) -> Vec<Task> {
-        self.0.as_mut().map(|block| block.deferred.take(constraints)).unwrap_or_default()
+    pub fn take_deferred(&mut self, constraints: Option<&[Oid]>) -> Result<Tasks, Report> {
+        self.0.as_mut().map_or(Ok(Tasks::default()), |block| block.deferred.take(constraints))
     }
 
     /// SET CONSTRAINTS.

@@ -4,8 +4,8 @@
 //! Whatever grows with the data holds a reservation in one pool (`pool`). DataFusion's operators
 //! reserve by themselves; other code uses a [`Reservation`]. What is refused either spills
 //! ([`Spool`], [`KeptRows`], [`Sorter`], [`KeySet`], [`SpillFile`], and DataFusion's sorts and
-//! aggregates) or fails with 53200. Batches on their way between operators are not reserved: they
-//! are kept small instead (`batch_limits`).
+//! aggregates) or fails with 53200. Batches on their way between operators, and the last piece of a
+//! [`SpillList`], are not reserved: they are kept small instead (`batch_limits`).
 
 pub mod batch_sizes;
 mod graphs;
@@ -14,6 +14,7 @@ mod kept_rows;
 mod pool;
 mod sorter;
 mod spill;
+mod spill_list;
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
@@ -40,6 +41,7 @@ pub(crate) use pool::watching_growth;
 pub use sorter::{Sorted, Sorter};
 pub(crate) use spill::Spools;
 pub use spill::{Extent, SpillFile, Spool};
+pub use spill_list::{SpillList, Spillable};
 
 /// The budget of a process that never calls [`configure`].
 const DEFAULT_BYTES: usize = 1 << 30;
@@ -52,6 +54,10 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 const JOIN_ARRAY_BYTES_MAX: usize = 1 << 20;
 /// Sorted runs that are merged at once. Each takes four batches of memory.
 const MERGED_RUNS_MAX: usize = 8;
+/// A stream of a scan has a few batches in flight, which nobody reserves. So a group is asked for
+/// one stream for so much of the budget, though for a few in any case.
+const BUDGET_PER_STREAM: usize = 32 << 20;
+const STREAMS_ALWAYS: usize = 4;
 /// The size of all spill files together.
 const SPILL_BYTES_MAX: u64 = 100 << 30;
 
@@ -120,6 +126,11 @@ pub fn reserved_bytes() -> usize {
 /// The size in bytes that batches are kept to.
 pub fn batch_bytes() -> usize {
     BUDGET.load().batch_bytes
+}
+
+/// How many streams a scan may have in one group.
+pub(crate) fn streams_max() -> usize {
+    common::tasks::threads().min(STREAMS_ALWAYS.max(BUDGET.load().bytes / BUDGET_PER_STREAM))
 }
 
 pub(crate) fn runtime() -> Arc<RuntimeEnv> {

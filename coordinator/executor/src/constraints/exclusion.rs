@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use batch::inverted::{is_inverted, searched_columns};
+use batch::memory::SpillList;
 use batch::stored_expression::IndexedValues;
 use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, IndexColumn, Table, UniqueConstraint};
@@ -158,17 +159,20 @@ pub(super) async fn check(
     session: &mut SessionState,
     target: &TargetTable,
     definition: &UniqueConstraint,
-    rows: &[RowEvent],
+    rows: SpillList<RowEvent>,
 ) -> Result<(), Report> {
     let constraint = Constraint::new(session, target, definition)?;
     let mut written = Vec::new();
-    for row in rows {
-        let values =
-            |row: &Option<Vec<Datum>>| row.as_ref().map_or(Ok(None), |row| constraint.values(row));
-        let old = values(&row.old)?;
-        // A pending check finds its row by the very values, so another form of them is a change.
-        let is_changed = |new: &Vec<Datum>| old.as_ref().is_none_or(|old| !are_identical(old, new));
-        written.extend(values(&row.new)?.filter(is_changed));
+    let values =
+        |row: &Option<Vec<Datum>>| row.as_ref().map_or(Ok(None), |row| constraint.values(row));
+    for piece in rows.into_pieces() {
+        for row in piece? {
+            let old = values(&row.old)?;
+            // A pending check finds its row by the very values, so another form of them is a change.
+            let is_changed =
+                |new: &Vec<Datum>| old.as_ref().is_none_or(|old| !are_identical(old, new));
+            written.extend(values(&row.new)?.filter(is_changed));
+        }
     }
     constraint.lock(session, &written, LockMode::ForUpdate).await?;
     constraint.refuse_empty(session, Some(&written)).await?;

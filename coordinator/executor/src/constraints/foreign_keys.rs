@@ -6,7 +6,7 @@
 //! references others, or is referenced, leaves a `RowEvent` with it (`TableKeys::concern`); when
 //! the write is sent, the session keeps the event. At the end of the statement
 //! [`check::finish_statement`] makes `Task`s of the events, one for each constraint that is
-//! concerned, and carries them out in batches:
+//! concerned, and carries them out in batches. Events, tasks and the rows of actions all spill.
 //!
 //! - a row references something new: the rows that it references are locked KEY SHARE at their
 //!   owners, so that they stay until the commit (`parents`). One that is not there is a violation;
@@ -53,6 +53,7 @@ use crate::session::SessionState;
 mod actions;
 pub(crate) mod check;
 mod children;
+mod locked_children;
 pub(crate) mod new_row;
 mod parents;
 pub mod periods;

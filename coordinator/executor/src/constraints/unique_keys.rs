@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use batch::memory::SpillList;
 use batch::stored_expression::IndexedValues;
 use bytes::Bytes;
 use catalog::objects::{Enforcement, Index, IndexScope, Table, UniqueConstraint};
@@ -170,7 +171,7 @@ pub async fn check(
     session: &mut SessionState,
     table: Oid,
     constraint: Oid,
-    rows: &[RowEvent],
+    rows: SpillList<RowEvent>,
 ) -> Result<(), Report> {
     let view = session.view();
     let Some(target) = view.target_table(table, &session.expression_settings())? else {
@@ -190,22 +191,26 @@ pub async fn check(
     let key_of = |row: &Vec<Datum>| -> Vec<Datum> {
         unique.columns.iter().map(|attnum| row[position(*attnum)].clone()).collect()
     };
-    let mut written = Vec::new();
-    for row in rows {
-        let Some((stored, new)) = row.new.as_ref().map(|it| (it.as_slice(), key_of(it))) else {
-            continue;
-        };
-        let may_collide = index.nulls_not_distinct || !new.iter().any(Datum::is_null);
-        if may_collide && row.old.as_ref().map(key_of).as_ref() != Some(&new) {
-            written.push((stored, new));
+    let mut named = Vec::new();
+    for piece in rows.into_pieces() {
+        let (piece, mut written) = (piece?, Vec::new());
+        for row in &piece {
+            let Some((stored, new)) = row.new.as_ref().map(|it| (it.as_slice(), key_of(it))) else {
+                continue;
+            };
+            let may_collide = index.nulls_not_distinct || !new.iter().any(Datum::is_null);
+            if may_collide && row.old.as_ref().map(key_of).as_ref() != Some(&new) {
+                written.push((stored, new));
+            }
         }
+        key_slots::lock(session, &view, &index, &written).await?;
+        named.extend(written.into_iter().map(|(_, key)| key).take(NAMED_MAX + 1 - named.len()));
     }
-    key_slots::lock(session, &view, &index, &written).await?;
-    let (among, parameters) = match written.len() {
+    let (among, parameters) = match named.len() {
         0 => return Ok(()),
         // What waits to be checked is checked now: all others have keys of their own.
         many if many > NAMED_MAX => (true.into(), Vec::new()),
-        _ => has_one_of(&target.table, &index, written),
+        _ => has_one_of(&target.table, &index, named),
     };
     let mut newest = NewestRows::of(session).await?;
     let session = newest.session();
@@ -235,10 +240,10 @@ pub async fn hold_now(session: &mut SessionState, table: &Table) -> Result<bool,
 fn has_one_of(
     table: &Table,
     index: &Index,
-    keys: Vec<(&[Datum], Vec<Datum>)>,
+    keys: Vec<Vec<Datum>>,
 ) -> (Expr, Vec<(SqlType, Datum)>) {
     let (mut alternatives, mut parameters) = (Vec::new(), Vec::new());
-    for (_, values) in keys {
+    for values in keys {
         let mut conditions = Vec::new();
         for (column, value) in index.columns.iter().zip(values) {
             conditions.push(if value.is_null() {

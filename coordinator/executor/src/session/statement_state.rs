@@ -2,8 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
+use batch::memory::SpillList;
 use bytes::Bytes;
 use common::datum::Datum;
+use common::error::Report;
 use common::ids::Oid;
 use schema::write_set::RowEvent;
 
@@ -11,7 +13,7 @@ use schema::write_set::RowEvent;
 #[derive(Default)]
 pub struct StatementState {
     /// The rows that it wrote, as far as foreign keys and triggers must know of them.
-    pub row_events: Vec<RowEvent>,
+    pub row_events: SpillList<RowEvent>,
     /// The referenced rows that it has found.
     pub found_keys: FoundKeys,
     /// The columns that it assigns, for UPDATE OF triggers.
@@ -34,6 +36,13 @@ pub struct StatementState {
     pub(crate) pace: crate::cursors::paced::Pace,
     /// What its plans need to call its locking queries.
     pub(crate) locking: Option<Box<crate::locks::called_locking::CalledLocking>>,
+}
+
+impl StatementState {
+    /// Keeps the events of rows that are sent.
+    pub(crate) fn keep_events(&mut self, events: Vec<RowEvent>) -> Result<(), Report> {
+        if self.ignores_row_events { Ok(()) } else { self.row_events.extend(events) }
+    }
 }
 
 /// What a statement has found of rows that it references; they are locked.

@@ -331,16 +331,9 @@ impl SessionState {
             transaction.buffer(version, writes)
         });
         if is_buffered {
-            self.keep_events(writes);
+            self.statement.keep_events(writes.take_events())?;
         }
         Ok(is_buffered)
-    }
-
-    fn keep_events(&mut self, writes: &mut WriteSet) {
-        let mut events = writes.take_events();
-        if !self.statement.ignores_row_events {
-            self.statement.row_events.append(&mut events);
-        }
     }
 
     /// Writes a statement's rows.
@@ -351,7 +344,7 @@ impl SessionState {
         wait: LockWait,
     ) -> BoxFuture<'a, Result<Option<Refusal>, Report>> {
         Box::pin(async move {
-            self.keep_events(writes);
+            self.statement.keep_events(writes.take_events())?;
             if let Some(transaction) = self.transaction.transaction(&self.coordinator).await? {
                 if let Some(log) = self.cursors.note_writes(writes) {
                     transaction.undo_with(log);

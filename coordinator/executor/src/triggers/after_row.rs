@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 
+use batch::memory::SpillList;
 use catalog::objects::triggers::Trigger;
 use common::datum::Datum;
 use common::error::Report;
 use common::ids::Oid;
 use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
-use txn::transaction_block::deferred::{Task, What};
+use txn::transaction_block::tasks::{Task, What};
 
 use super::firing::{Firing, FiringStage, Relation};
 use super::{Event, Versions, event_of, fire, is_assigned, versions};
@@ -18,7 +19,7 @@ use crate::session::SessionState;
 use crate::write::unsent::Unsent;
 
 /// Rows to look at for a deferrable key: of a table, by the constraint.
-type KeyChecks = BTreeMap<(Oid, Oid), Vec<RowEvent>>;
+type KeyChecks = BTreeMap<(Oid, Oid), SpillList<RowEvent>>;
 
 fn of_table(target: &TargetTable) -> impl Iterator<Item = &Trigger> {
     target.table.triggers.iter().filter(|trigger| trigger.is_row && trigger.is_after())
@@ -59,91 +60,110 @@ pub(crate) async fn test_conditions(
 /// transaction.
 pub(super) async fn fire_all(
     session: &mut SessionState,
-    events: Vec<RowEvent>,
+    events: SpillList<RowEvent>,
 ) -> Result<(), Report> {
     // A function must not see rows that a key refuses.
-    let (immediate, mut of_keys) = (immediate_keys(session, &events)?, KeyChecks::new());
-    let checked: Vec<(Oid, Oid)> = immediate.keys().copied().collect();
+    let mut immediate = KeyChecks::new();
+    events.visit(|piece| add_immediate_keys(session, piece, &mut immediate))?;
+    let mut later = Later { checked: immediate.keys().copied().collect(), ..Later::default() };
     check_keys(session, immediate).await?;
-    let mut deferred = Vec::new();
-    for event in events {
-        let Some(target) =
-            session.view().target_table(event.table, &session.expression_settings())?
-        else {
-            continue;
-        };
-        // All conditions come before the first function, which may change what they read.
-        let mut due = Vec::new();
-        for trigger in of_table(&target) {
-            let holds = match &event.due_triggers {
-                _ if !session.settings.activates(trigger) => false,
-                _ if trigger.is_of_key() => true,
-                Some(tested) if is_conditional(trigger) => tested.contains(&trigger.oid),
-                _ => is_due(session, &target, trigger, versions(&event)).await?,
-            };
-            due.extend(holds.then_some(trigger));
-        }
-        for trigger in due {
-            let defers = |timing| session.transaction.defers_trigger(trigger.oid, timing);
-            if trigger.constraint.is_some_and(defers) {
-                // In a job it runs as its table's owner, whoever commits.
-                if !session.settings.runs_as_owner() {
-                    session.settings.roles().refuse_restricted("fire deferred trigger")?;
-                }
-                let (constraint, what) = (trigger.oid, What::Fires(Box::new(event.clone())));
-                deferred.push(Task { constraint, child: event.table, number: 0, what });
-            } else if !trigger.is_of_key() {
-                run(session, &target, trigger, versions(&event), FiringStage::Function).await?;
-            } else if !checked.contains(&(event.table, trigger.oid)) {
-                // A function has made the key immediate.
-                of_keys.entry((event.table, trigger.oid)).or_default().push(event.clone());
-            }
+    for piece in events.into_pieces() {
+        for event in piece? {
+            fire_for_row(session, &event, &mut later).await?;
         }
     }
-    check_keys(session, of_keys).await?;
-    session.transaction.defer(deferred)
+    check_keys(session, later.of_keys).await?;
+    later.deferred.into_pieces().try_for_each(|piece| session.transaction.defer(piece?))
 }
 
-/// The checks of keys that do not wait for the end of the transaction.
-fn immediate_keys(session: &SessionState, events: &[RowEvent]) -> Result<KeyChecks, Report> {
+/// What the triggers of a statement's rows leave until all of them have run.
+#[derive(Default)]
+struct Later {
+    /// The keys that were checked before the first of them.
+    checked: Vec<(Oid, Oid)>,
+    of_keys: KeyChecks,
+    deferred: SpillList<Task>,
+}
+
+async fn fire_for_row(
+    session: &mut SessionState,
+    event: &RowEvent,
+    later: &mut Later,
+) -> Result<(), Report> {
+    let Some(target) = session.view().target_table(event.table, &session.expression_settings())?
+    else {
+        return Ok(());
+    };
+    // All conditions come before the first function, which may change what they read.
+    let mut due = Vec::new();
+    for trigger in of_table(&target) {
+        let holds = match &event.due_triggers {
+            _ if !session.settings.activates(trigger) => false,
+            _ if trigger.is_of_key() => true,
+            Some(tested) if is_conditional(trigger) => tested.contains(&trigger.oid),
+            _ => is_due(session, &target, trigger, versions(event)).await?,
+        };
+        due.extend(holds.then_some(trigger));
+    }
+    for trigger in due {
+        let defers = |timing| session.transaction.defers_trigger(trigger.oid, timing);
+        if trigger.constraint.is_some_and(defers) {
+            // In a job it runs as its table's owner, whoever commits.
+            if !session.settings.runs_as_owner() {
+                session.settings.roles().refuse_restricted("fire deferred trigger")?;
+            }
+            let (constraint, what) = (trigger.oid, What::Fires(Box::new(event.clone())));
+            later.deferred.push(Task { constraint, child: event.table, number: 0, what })?;
+        } else if !trigger.is_of_key() {
+            run(session, &target, trigger, versions(event), FiringStage::Function).await?;
+        } else if !later.checked.contains(&(event.table, trigger.oid)) {
+            // A function has made the key immediate.
+            later.of_keys.entry((event.table, trigger.oid)).or_default().push(event.clone())?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds the checks of keys that do not wait for the end of the transaction.
+fn add_immediate_keys(
+    session: &SessionState,
+    events: &[RowEvent],
+    checks: &mut KeyChecks,
+) -> Result<(), Report> {
     let (view, settings) = (session.view(), session.expression_settings());
-    let mut checks = KeyChecks::new();
     for events in events.chunk_by(|one, next| one.table == next.table) {
         let Some(target) = view.target_table(events[0].table, &settings)? else { continue };
         for trigger in of_table(&target).filter(|trigger| trigger.is_of_key()) {
             let defers = |timing| session.transaction.defers_trigger(trigger.oid, timing);
             if session.settings.activates(trigger) && !trigger.constraint.is_some_and(defers) {
-                checks
-                    .entry((target.table.oid, trigger.oid))
-                    .or_default()
-                    .extend_from_slice(events);
+                let rows = checks.entry((target.table.oid, trigger.oid)).or_default();
+                rows.extend(events.iter().cloned())?;
             }
         }
     }
-    Ok(checks)
+    Ok(())
 }
 
 /// Runs the triggers that have waited.
 pub(crate) async fn fire_deferred(
     session: &mut SessionState,
-    tasks: &[Task],
+    tasks: SpillList<Task>,
 ) -> Result<(), Report> {
     let mut of_keys = KeyChecks::new();
-    for task in tasks {
-        let What::Fires(event) = &task.what else { continue };
-        let Some(target) =
-            session.view().target_table(task.child, &session.expression_settings())?
-        else {
-            continue;
-        };
-        match target.table.triggers.iter().find(|trigger| trigger.oid == task.constraint) {
-            Some(trigger) if trigger.is_of_key() => {
-                of_keys.entry((task.child, trigger.oid)).or_default().push(RowEvent::clone(event));
+    for piece in tasks.into_pieces() {
+        for Task { constraint, child, what, .. } in piece? {
+            let What::Fires(event) = what else { continue };
+            let target = session.view().target_table(child, &session.expression_settings())?;
+            let Some(target) = target else { continue };
+            match target.table.triggers.iter().find(|trigger| trigger.oid == constraint) {
+                Some(trigger) if trigger.is_of_key() => {
+                    of_keys.entry((child, constraint)).or_default().push(*event)?;
+                }
+                Some(trigger) => {
+                    run(session, &target, trigger, versions(&event), FiringStage::Function).await?;
+                }
+                None => {}
             }
-            Some(trigger) => {
-                run(session, &target, trigger, versions(event), FiringStage::Function).await?;
-            }
-            None => {}
         }
     }
     check_keys(session, of_keys).await
@@ -151,7 +171,7 @@ pub(crate) async fn fire_deferred(
 
 async fn check_keys(session: &mut SessionState, checks: KeyChecks) -> Result<(), Report> {
     for ((table, constraint), rows) in checks {
-        unique_keys::check(session, table, constraint, &rows).await?;
+        unique_keys::check(session, table, constraint, rows).await?;
     }
     Ok(())
 }

@@ -32,6 +32,8 @@ use crate::write::unsent::{Unsent, refused};
 /// Triggers may send the writes before they are many. The events of so many rows are still checked
 /// against their limit.
 const ROWS_BETWEEN_SENDS_MAX: u64 = 65_536;
+/// From so many rows on, foreign keys are checked while the statement goes on.
+const EARLY_CHECKS_FROM: u64 = 20_000;
 /// Row ids are taken this many at a time.
 const ROW_IDS_AT_ONCE: u32 = 4_096;
 
@@ -213,15 +215,18 @@ impl RowWriter {
         self.settle(session).await?;
         let (version, wait) = (self.targets.version(), session.lock_wait());
         let mut writes = self.unsent.with_writes(std::mem::take);
-        self.unsent.return_events(session);
-        session.statement.row_events.append(&mut writes.take_events());
+        let mut events = self.unsent.take_sent_events();
+        events.append(&mut writes.take_events());
         let transaction = self.unsent.transaction(session).await?;
         let version = transaction.follow_moves(version, &mut writes, wait).await?;
         self.in_flight = Some(transaction.begin_write(version, &mut writes, wait));
         if self.runs_code {
             self.settle(session).await?;
         }
-        foreign_keys::check::look_early(session).await?;
+        if self.count >= EARLY_CHECKS_FROM && !session.statement.ignores_row_events {
+            events = foreign_keys::check::look_early(session, events).await?;
+        }
+        session.statement.keep_events(events)?;
         // A lock does not keep the statement's own functions from removing what was found.
         if self.runs_code {
             session.statement.found_keys.clear();

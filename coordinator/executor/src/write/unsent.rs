@@ -38,6 +38,10 @@ use crate::session::SessionState;
 
 /// Writes that are kept before they flow to their owners.
 pub(crate) const WRITE_SET_BYTES_MAX: usize = 8 << 20;
+/// It is also sent when its events take so much.
+const EVENT_BYTES_MAX: usize = 8 * WRITE_SET_BYTES_MAX;
+/// A batch keeps the events of so many rows that functions have sent.
+const SENT_EVENTS_MAX: usize = 1_024;
 
 /// What a statement has written and not sent.
 pub(crate) struct Unsent {
@@ -128,7 +132,10 @@ impl Unsent {
 
     /// Whether it is time to send them.
     pub(crate) fn is_large(&self) -> bool {
-        self.with_writes(|writes| writes.bytes() >= WRITE_SET_BYTES_MAX)
+        let batch = self.batch.lock();
+        batch.current.writes.bytes() >= WRITE_SET_BYTES_MAX
+            || batch.current.writes.event_bytes() >= EVENT_BYTES_MAX
+            || batch.events.len() >= SENT_EVENTS_MAX
     }
 
     /// Notes a row that must be locked FOR UPDATE before it is written.
@@ -192,7 +199,7 @@ impl Unsent {
 
     /// Sends all of it provisionally.
     pub(crate) async fn send(&mut self, session: &mut SessionState) -> Result<(), Report> {
-        self.return_events(session);
+        session.statement.keep_events(self.take_sent_events())?;
         let parts = self.batch.lock().take();
         if parts.is_empty() {
             return Ok(());
@@ -207,12 +214,9 @@ impl Unsent {
         if self.is_large() { Box::pin(self.send(session)).await } else { Ok(()) }
     }
 
-    /// Gives the statement the events of the rows that its functions have sent.
-    pub(crate) fn return_events(&self, session: &mut SessionState) {
-        let events = std::mem::take(&mut self.batch.lock().events);
-        if !session.statement.ignores_row_events {
-            session.statement.row_events.extend(events);
-        }
+    /// Takes the events of the rows that the statement's functions have sent.
+    pub(crate) fn take_sent_events(&self) -> Vec<RowEvent> {
+        std::mem::take(&mut self.batch.lock().events)
     }
 
     /// Sends the rest, and commits outside a block.
@@ -424,8 +428,9 @@ impl SessionState {
         let events = std::mem::replace(&mut self.statement.row_events, of_function);
         self.transaction.advance_savepoints(savepoints);
         let mut batch = batch.lock();
-        batch.events.extend(events);
-        sent.inspect_err(|error| batch.failure = Some(error.clone()))
+        let kept =
+            events.into_pieces().try_for_each(|piece| piece.map(|it| batch.events.extend(it)));
+        sent.and(kept).inspect_err(|error| batch.failure = Some(error.clone()))
     }
 }
 

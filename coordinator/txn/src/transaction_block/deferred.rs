@@ -5,43 +5,13 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
-use bytes::Bytes;
-use catalog::objects::ReferentialAction;
 use catalog::objects::triggers::ConstraintTiming;
-use common::datum::Datum;
 use common::error::Report;
-use common::ids::{Oid, RelationId};
-use common::sqlstate::SqlState;
+use common::ids::Oid;
 use schema::foreign_keys::CompiledKey;
-use schema::write_set::RowEvent;
 
-/// What a constraint demands because of one row.
-#[derive(Clone, Debug)]
-pub struct Task {
-    pub constraint: Oid,
-    /// The referencing table.
-    pub child: Oid,
-    /// Its position among the statement's: of several violations the first is reported.
-    pub number: usize,
-    pub what: What,
-}
+use super::tasks::{Task, Tasks};
 
-/// See [`Task`].
-#[derive(Clone, Debug)]
-pub enum What {
-    /// The row at that key references these values. `storage` is the key space that the referencing
-    /// table had when the row was written. A row that `is_kept` had equal values before, under
-    /// another key or in another spelling.
-    Referencing { storage: RelationId, row: Bytes, values: Vec<Datum>, is_kept: bool },
-    /// These values are no longer those of a referenced row of `table`; with the new ones, when it
-    /// is still there.
-    Gone { table: Oid, action: ReferentialAction, old: Vec<Datum>, new: Option<Vec<Datum>> },
-    /// A constraint's trigger runs for this row.
-    Fires(Box<RowEvent>),
-}
-
-/// Checks that a transaction may defer.
-const DEFERRED_MAX: usize = 5_000_000;
 /// Beyond so many missing parents in a transaction, an old orphan is checked like a new one.
 const MISSING_PARENTS_MAX: usize = 1_000_000;
 
@@ -70,7 +40,7 @@ impl ConstraintModes {
 #[derive(Debug, Default)]
 pub struct Deferred {
     /// Shared with the savepoints, until one of them has others.
-    tasks: Arc<Vec<Task>>,
+    tasks: Arc<Tasks>,
     modes: ConstraintModes,
     /// The reasons that have come up, each with the hash of its missing parent.
     orphans: HashSet<(u64, Orphans)>,
@@ -92,7 +62,7 @@ pub enum Orphans {
 /// A position in [`Deferred`], to go back to.
 #[derive(Clone, Debug, Default)]
 pub struct DeferredMark {
-    tasks: Arc<Vec<Task>>,
+    tasks: Arc<Tasks>,
     modes: ConstraintModes,
     orphans: usize,
 }
@@ -122,16 +92,12 @@ impl Deferred {
 
     /// Whether the change of a row of a table has yet to be looked at.
     pub(crate) fn is_about(&self, table: Oid) -> bool {
-        self.tasks.iter().any(|task| match task.what {
-            What::Gone { table: referenced, .. } => referenced == table,
-            What::Referencing { .. } | What::Fires(_) => task.child == table,
-        })
+        self.tasks.are_about(table)
     }
 
     /// Whether a constraint waits for nothing but rows that have kept their reference.
     pub(crate) fn follows_only_kept(&self, constraint: Oid) -> bool {
-        let mut own = self.tasks.iter().filter(|task| task.constraint == constraint);
-        own.all(|task| matches!(task.what, What::Referencing { is_kept: true, .. }))
+        self.tasks.are_all_kept(constraint)
     }
 
     /// Whether a check may pass over an orphan for this reason, which then excludes the other.
@@ -152,23 +118,18 @@ impl Deferred {
         if tasks.is_empty() {
             return Ok(());
         }
-        Arc::make_mut(&mut self.tasks).extend(tasks);
-        if self.tasks.len() > DEFERRED_MAX {
-            return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(
-                format!("More than {DEFERRED_MAX} checks of foreign keys are deferred."),
-            ));
-        }
-        Ok(())
+        let all = Arc::make_mut(&mut self.tasks);
+        tasks.into_iter().try_for_each(|task| all.push(task))
     }
 
-    /// Takes the tasks of these constraints, or all, in their order.
-    pub fn take(&mut self, constraints: Option<&[Oid]>) -> Vec<Task> {
-        let tasks = Arc::unwrap_or_clone(std::mem::take(&mut self.tasks));
-        let Some(constraints) = constraints else { return tasks };
-        let (taken, left) =
-            tasks.into_iter().partition(|task| constraints.contains(&task.constraint));
+    /// Takes the tasks of these constraints, or all.
+    pub fn take(&mut self, constraints: Option<&[Oid]>) -> Result<Tasks, Report> {
+        let Some(constraints) = constraints else {
+            return Ok(Arc::unwrap_or_clone(std::mem::take(&mut self.tasks)));
+        };
+        let (taken, left) = Tasks::clone(&self.tasks).divide(constraints)?;
         self.tasks = Arc::new(left);
-        taken
+        Ok(taken)
     }
 
     /// The position that was reached.
@@ -191,15 +152,5 @@ impl Deferred {
     /// SET CONSTRAINTS.
     pub fn set_modes(&mut self, constraints: Option<&[Oid]>, deferred: bool) {
         self.modes.set(constraints, deferred);
-    }
-}
-
-impl Task {
-    /// Whether it may wait at all.
-    pub(crate) fn can_wait(&self) -> bool {
-        match &self.what {
-            What::Referencing { .. } | What::Fires(_) => true,
-            What::Gone { action, .. } => *action == ReferentialAction::NoAction,
-        }
     }
 }

@@ -138,7 +138,7 @@ pub fn streams(
     groups: &[GroupPieces],
     map: &PartitionMap,
 ) -> (Vec<Slot>, Vec<Target>, Vec<Vec<ScanPiece>>) {
-    let cores = common::tasks::threads();
+    let streams_max = crate::memory::streams_max();
     let mut positions = BTreeMap::new();
     let mut counts: BTreeMap<GroupId, usize> = BTreeMap::new();
     for partition in &map.partitions {
@@ -148,7 +148,7 @@ pub fn streams(
     }
     let mut assigned: BTreeMap<Slot, Vec<ScanPiece>> = BTreeMap::new();
     for GroupPieces { group, pieces } in groups {
-        let count = counts.get(group).copied().unwrap_or(1).min(cores).max(1);
+        let count = counts.get(group).copied().unwrap_or(1).min(streams_max).max(1);
         for piece in pieces {
             let position = positions.get(&piece.partition.id).copied().unwrap_or(0);
             assigned.entry((*group, position % count)).or_default().push(piece.clone());

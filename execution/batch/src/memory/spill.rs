@@ -39,6 +39,8 @@ pub struct SpillFile {
     written: u64,
     /// What follows the written bytes. No extent is partly here and partly in the file.
     pending: Vec<u8>,
+    /// After a failed write the file has an unknown length, so nothing more is appended.
+    failure: Option<Box<Report>>,
 }
 
 struct OpenFile {
@@ -68,6 +70,9 @@ impl SpillFile {
 
     /// Adds a byte string.
     pub fn append(&mut self, bytes: &[u8]) -> Result<Extent, Report> {
+        if let Some(failure) = &self.failure {
+            return Err(Report::clone(failure));
+        }
         let extent = Extent { offset: self.size(), length: bytes.len() };
         if self.pending.len() + bytes.len() <= WRITE_BYTES {
             self.pending.extend_from_slice(bytes);
@@ -79,7 +84,11 @@ impl SpillFile {
         };
         let writer = open.writer.get_mut();
         let written = writer.write_all(&self.pending).and_then(|()| writer.write_all(bytes));
-        written.map_err(|e| io_report("could not write to a temporary file", &e))?;
+        if let Err(error) = written {
+            let report = io_report("could not write to a temporary file", &error);
+            self.failure = Some(Box::new(report.clone()));
+            return Err(report);
+        }
         self.written = extent.offset + bytes.len() as u64;
         self.pending.clear();
         Ok(extent)

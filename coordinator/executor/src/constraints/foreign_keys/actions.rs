@@ -4,7 +4,7 @@
 //! It runs for all partitions of that table together, because it may move rows among them.
 //! If the table has rules for the action, it is a real statement for each referenced row.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use batch::row_expression::RowExpression;
@@ -16,10 +16,9 @@ use common::datum::{Datum, are_identical};
 use common::error::{Report, SqlError};
 use common::ids::column_reference;
 use compiler::accesses::Accesses;
-use rpc::worker_api::{FoundRow, LockMode};
+use rpc::worker_api::LockMode;
 use schema::counterparts::Counterparts;
 use schema::foreign_keys::{CompiledKey, attnums_in_partition};
-use schema::isolation::concurrent_change;
 use schema::privileges::check_expression;
 use schema::target_table::TargetTable;
 use schema::target_tree::{Member, TargetTree};
@@ -27,11 +26,10 @@ use syntax::ast::{Expr, Kind, ObjectName, Query, RelationName};
 use syntax::parse::ParsedStatement;
 use txn::transaction::row_watch::RowWatch;
 
-use super::ATTEMPTS_MAX;
-use super::children::{self, Child, RemovedParent};
+use super::children::{self, RemovedParent};
+use super::locked_children::{LockedChild, LockedChildren};
 use crate::execute::attempt::{begin_watch, snapshot_for_functions};
 use crate::execute::execute_inside_with;
-use crate::locks::lock_rows::lock_rows;
 use crate::routine_calls::with_calls;
 use crate::session::{SessionState, definer};
 use crate::triggers::{self, Event, Round};
@@ -42,9 +40,6 @@ use crate::write::update_delete::{remove, write_changed};
 
 /// One table with referencing rows: its copy of the key, and what the action assigns there.
 type Referencing = (Arc<CompiledKey>, Option<Assigned>);
-
-/// Locked rows by what they reference, each with the index of its [`Referencing`] and its key.
-type LockedChildren = HashMap<Bytes, Vec<(usize, Bytes, FoundRow)>>;
 
 /// Carries out an action for rows that all have the same: all deleted, or all changed. Gives a
 /// violation, if that is what comes of it.
@@ -147,8 +142,10 @@ async fn change_through_rules(
     let declaring = &targets.root().table;
     let attnums = attnums_in(declaring, key, targets)?;
     let names: Vec<String> = attnums.iter().copied().map(column_reference).collect();
-    let referenced = locked_children(session, (targets, tables), gone).await?.into_keys().collect();
-    for parent in gone {
+    let mut locked = locked_children(session, (targets, tables), gone).await?;
+    let mut referenced = HashSet::new();
+    for (at, parent) in gone.iter().enumerate() {
+        referenced.extend(locked.next_of(at)?.map(|_| parent.canonical.clone()));
         let found = children::condition(&session.state(), key, &attnums, &[parent])?;
         let Some((filter, mut parameters)) = found else { continue };
         let name = ObjectName::of_oid(declaring.oid);
@@ -247,18 +244,18 @@ async fn change_children(
     let (mut unsent, mut unchanged) = (Unsent::new(session, targets), HashSet::new());
     let mut found = locked_children(session, (targets, tables), gone).await?;
     let mut is_outdated = false;
-    for parent in gone {
+    for (mut at, parent) in gone.iter().enumerate() {
         is_outdated |= watch.is_some_and(RowWatch::reset);
         if is_outdated {
             unsent.send(session).await?;
             let own = std::slice::from_ref(parent);
-            found = locked_children(session, (targets, tables), own).await?;
+            (found, at) = (locked_children(session, (targets, tables), own).await?, 0);
         }
-        for (at, row_key, row) in found.remove(&parent.canonical).unwrap_or_default() {
-            let (key, assigned) = &tables[at];
+        while let Some(LockedChild { table, key: row_key, row }) = found.next_of(at)? {
+            let (key, assigned) = &tables[table];
             let member = targets.member(key.child)?;
             let target = &member.target;
-            let (old, mode) = (target.decode(&row.row)?, lock_mode(assigned.as_ref(), target));
+            let (old, mode) = (target.decode(&row)?, lock_mode(assigned.as_ref(), target));
             let held = HeldRow { key: row_key, stored: &old, mode, action: "updated" };
             if let Some(assigned) = assigned {
                 let before = target.visible_of(&old);
@@ -286,22 +283,12 @@ async fn locked_children(
     (targets, tables): (&TargetTree, &[Referencing]),
     gone: &[RemovedParent],
 ) -> Result<LockedChildren, Report> {
-    let mut by_parent = LockedChildren::new();
-    'tables: for (at, (key, assigned)) in tables.iter().enumerate() {
+    let mut sources = Vec::with_capacity(tables.len());
+    for (key, assigned) in tables {
         let target = &targets.member(key.child)?.target;
-        for _ in 0..ATTEMPTS_MAX {
-            let found = children::find(session, key, gone).await?;
-            let Some(locked) = lock(session, target, &found, assigned.as_ref()).await? else {
-                continue;
-            };
-            for (child, row) in found.into_iter().zip(locked) {
-                by_parent.entry(child.parent).or_default().push((at, child.key, row));
-            }
-            continue 'tables;
-        }
-        return Err(concurrent_change(false));
+        sources.push((&**key, lock_mode(assigned.as_ref(), target)));
     }
-    Ok(by_parent)
+    LockedChildren::find(session, (targets, &sources), gone).await
 }
 
 impl RemovedParent {
@@ -434,35 +421,4 @@ fn default_of(
     let bound = compiler::bind_stored(stored, &[], column.ty, &reader).map_err(|e| e.report())?;
     let lookup = session.catalog_lookup(&session.view());
     RowExpression::compile_here(&bound.expr, &[], &[], column.ty, &settings, lookup).map(Some)
-}
-
-/// Locks the rows; `None` when one has changed since it was found.
-async fn lock(
-    session: &mut SessionState,
-    target: &TargetTable,
-    found: &[Child],
-    assigned: Option<&Assigned>,
-) -> Result<Option<Vec<FoundRow>>, Report> {
-    let mode = lock_mode(assigned, target);
-    let (wait, bound, coordinator) =
-        (session.lock_wait(), session.transaction.bound(), Arc::clone(&session.coordinator));
-    let transaction = session.transaction.transaction(&coordinator).await?;
-    let transaction = transaction
-        .ok_or_else(|| Report::internal("a foreign key acts outside of a transaction"))?;
-    let keys = found.iter().map(|child| child.key.clone()).collect();
-    let locked = lock_rows(transaction, target, keys, mode, wait).await?;
-    let mut rows = Vec::with_capacity(found.len());
-    for (child, row) in found.iter().zip(locked) {
-        match row {
-            Some(row) if row.version == child.version => {
-                bound.check(row.version)?;
-                rows.push(row);
-            }
-            // Who keeps a snapshot cannot look again.
-            Some(_) if !bound.is_none() => return Err(concurrent_change(false)),
-            None if !bound.is_none() => return Err(concurrent_change(true)),
-            _ => return Ok(None),
-        }
-    }
-    Ok(Some(rows))
 }

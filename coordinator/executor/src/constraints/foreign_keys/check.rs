@@ -3,18 +3,19 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use batch::memory::{Reservation, SpillList, Spillable};
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
 use common::datum::{Datum, are_identical};
 use common::error::Report;
 use common::ids::{CatalogVersion, Oid, RelationId};
-use common::sqlstate::SqlState;
 use futures::future::BoxFuture;
 use schema::foreign_keys::CompiledKey;
 use schema::target_table::TargetTable;
 use schema::write_set::RowEvent;
 use txn::transaction::is_stale;
-use txn::transaction_block::deferred::{Orphans, Task, What};
+use txn::transaction_block::deferred::Orphans;
+use txn::transaction_block::tasks::{Task, Tasks, What};
 
 use super::children::{self, RemovedParent};
 use super::parents::{self, ParentKey};
@@ -24,10 +25,8 @@ use crate::session::statement_state::FoundKeys;
 use crate::stale_map::{self, Routed};
 use crate::triggers::{self, Round, Written};
 
-/// Events that a statement may leave at most.
-const EVENTS_MAX: usize = 20_000_000;
-/// So many new rows are looked at while a statement that adds rows goes on.
-const EARLY_FROM: usize = 20_000;
+/// The children of about so many removed parents are looked for together.
+const PARENTS_AT_ONCE: usize = 16_384;
 /// Keys that a statement remembers to have found.
 const FOUND_MAX: usize = 1_000_000;
 
@@ -45,14 +44,18 @@ pub(crate) fn finish_statement<'a>(
         let mut rounds = vec![Round::of_statement(session, written)];
         while !session.statement.row_events.is_empty() {
             let events = std::mem::take(&mut session.statement.row_events);
-            if let Some(round) = rounds.last_mut() {
-                round.events = triggers::after_row_events(session, &events)?;
+            let (mut now, mut keys, mut number) = (Tasks::default(), Keys::default(), 0);
+            for piece in events.into_pieces() {
+                let piece = piece?;
+                if let Some(round) = rounds.last_mut() {
+                    round.events.extend(triggers::after_row_events(session, &piece)?)?;
+                }
+                let tasks = tasks_of(session, (number, &piece), &mut keys)?;
+                defer(session, tasks, &keys, &mut now)?;
+                number += piece.len();
             }
-            let (tasks, keys) = tasks_of(session, events)?;
-            let now = defer(session, tasks, &keys)?;
             rounds.push(Round::default());
-            let only_looks = |task: &Task| matches!(task.what, What::Referencing { .. });
-            if session.statement.attempt.restarts || !now.iter().all(only_looks) {
+            if session.statement.attempt.restarts || !now.gone.is_empty() {
                 run(session, now, &keys, &mut found, None, &mut rounds).await?;
             } else {
                 // COPY cannot run again, so its checks follow a change of a parent by themselves.
@@ -65,49 +68,47 @@ pub(crate) fn finish_statement<'a>(
     })
 }
 
-/// Keeps the tasks that wait for the end of the transaction; gives the others.
-fn defer(session: &mut SessionState, tasks: Vec<Task>, keys: &Keys) -> Result<Vec<Task>, Report> {
-    let waits = |task: &Task| {
-        session.settings.replaces_rows()
-            || session.transaction.defers(&keys[&task.constraint], task)
-    };
-    if !tasks.iter().any(waits) {
-        return Ok(tasks);
+/// Keeps the tasks that wait for the end of the transaction, and adds the others to `now`.
+fn defer(
+    session: &mut SessionState,
+    tasks: Vec<Task>,
+    keys: &Keys,
+    now: &mut Tasks,
+) -> Result<(), Report> {
+    let mut deferred = Vec::new();
+    for task in tasks {
+        if session.settings.replaces_rows()
+            || session.transaction.defers(&keys[&task.constraint], &task)
+        {
+            deferred.push(task);
+        } else {
+            now.push(task)?;
+        }
     }
-    let (deferred, now): (Vec<Task>, Vec<Task>) = tasks.into_iter().partition(waits);
-    session.transaction.defer(deferred)?;
-    Ok(now)
+    session.transaction.defer(deferred)
 }
 
-/// Looks for what many new rows reference while their statement goes on, so that not all of them
-/// must be remembered. What is not there yet may come.
-pub(crate) async fn look_early(session: &mut SessionState) -> Result<(), Report> {
-    if session.statement.row_events.len() > EVENTS_MAX {
-        return Err(Report::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(
-            "Too many rows of one statement wait for the check of a foreign key, or for a trigger.",
-        ));
-    }
-    if session.statement.row_events.len() < EARLY_FROM
-        || triggers::need_any(session, &session.statement.row_events)?
-    {
-        return Ok(());
+/// Looks for what new rows reference while their statement goes on, so that they need not spill.
+/// Returns the events that are left for its end: what is not there yet may come.
+pub(crate) async fn look_early(
+    session: &mut SessionState,
+    mut events: Vec<RowEvent>,
+) -> Result<Vec<RowEvent>, Report> {
+    if events.iter().any(|event| event.old.is_some()) || triggers::need_any(session, &events)? {
+        return Ok(events);
     }
     let mut found = std::mem::take(&mut session.statement.found_keys);
-    let events = std::mem::take(&mut session.statement.row_events);
-    let is_new = |event: &RowEvent| event.old.is_none();
-    let (new, mut left): (Vec<RowEvent>, Vec<RowEvent>) = events.into_iter().partition(is_new);
-    let (tasks, keys) = tasks_of(session, new.clone())?;
-    let now = defer(session, tasks, &keys)?;
-    let mut missing = HashSet::new();
+    let (mut now, mut keys, mut missing) = (Tasks::default(), Keys::default(), HashSet::new());
+    let tasks = tasks_of(session, (0, &events), &mut keys)?;
+    defer(session, tasks, &keys, &mut now)?;
     match run(session, now, &keys, &mut found, Some(&mut missing), &mut []).await {
-        Ok(()) => left.extend(new.into_iter().filter(|event| missing.contains(&event.key))),
-        // The next look has the newer maps.
-        Err(error) if is_stale(&error) && !session.statement.attempt.restarts => left.extend(new),
+        Ok(()) => events.retain(|event| missing.contains(&event.key)),
+        // The statement's end has the newer maps.
+        Err(error) if is_stale(&error) && !session.statement.attempt.restarts => {}
         Err(error) => return Err(error),
     }
     session.statement.found_keys = found;
-    session.statement.row_events = left;
-    Ok(())
+    Ok(events)
 }
 
 /// Carries out what was deferred, of these constraints or of all.
@@ -116,11 +117,10 @@ pub(crate) fn run_deferred<'a>(
     constraints: Option<&'a [Oid]>,
 ) -> BoxFuture<'a, Result<(), Report>> {
     Box::pin(async move {
-        let tasks = session.transaction.take_deferred(constraints);
-        let (fired, tasks): (Vec<Task>, Vec<Task>) =
-            tasks.into_iter().partition(|task| matches!(task.what, What::Fires(_)));
+        let mut tasks = session.transaction.take_deferred(constraints)?;
+        let fired = std::mem::take(&mut tasks.fires);
         if !fired.is_empty() {
-            let done = triggers::after_row::fire_deferred(session, &fired).await;
+            let done = triggers::after_row::fire_deferred(session, fired).await;
             done.map_err(stale_map::as_conflict)?;
         }
         stale_map::retrying(session, &mut DeferredChecks(tasks))
@@ -129,7 +129,7 @@ pub(crate) fn run_deferred<'a>(
     })
 }
 
-struct DeferredChecks(Vec<Task>);
+struct DeferredChecks(Tasks);
 
 impl Routed for DeferredChecks {
     type Output = ();
@@ -148,37 +148,37 @@ impl Routed for DeferredChecks {
     }
 }
 
-async fn run_tasks(session: &mut SessionState, tasks: &[Task]) -> Result<(), Report> {
-    if tasks.is_empty() {
+async fn run_tasks(session: &mut SessionState, tasks: &Tasks) -> Result<(), Report> {
+    if tasks.gone.is_empty() && tasks.referencing.is_empty() {
         return Ok(());
     }
     let view = session.view();
     let mut keys = Keys::default();
-    for task in tasks {
-        let target = session.target_table(&view, task.child)?;
+    for (constraint, child) in tasks.constraints() {
+        let target = session.target_table(&view, child)?;
         let references = target
             .as_ref()
             .and_then(|target| target.foreign_keys.as_ref())
             .map(|keys| keys.references.as_slice());
         let key =
-            references.unwrap_or_default().iter().find(|key| key.definition.oid == task.constraint);
-        keys.extend(key.map(|key| (task.constraint, Arc::clone(key))));
+            references.unwrap_or_default().iter().find(|key| key.definition.oid == constraint);
+        keys.extend(key.map(|key| (constraint, Arc::clone(key))));
     }
-    // A constraint that was dropped meanwhile demands nothing.
-    let tasks: Vec<Task> =
-        tasks.iter().filter(|task| keys.contains_key(&task.constraint)).cloned().collect();
-    run(session, tasks, &keys, &mut HashSet::new(), None, &mut []).await
+    run(session, tasks.clone(), &keys, &mut HashSet::new(), None, &mut []).await
 }
 
-/// The tasks of events, with the keys that they name. A replica has none, and neither has a key
-/// that DISABLE TRIGGER ALL has suspended.
-fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>, Keys), Report> {
-    let view = session.view();
-    let (mut tasks, mut keys) = (Vec::new(), Keys::default());
+/// The tasks of events, of which the first has this number. Their keys are added to `keys`. A
+/// replica has none, and neither has a key that DISABLE TRIGGER ALL has suspended.
+fn tasks_of(
+    session: &SessionState,
+    (first, events): (usize, &[RowEvent]),
+    keys: &mut Keys,
+) -> Result<Vec<Task>, Report> {
+    let (view, mut tasks) = (session.view(), Vec::new());
     if session.settings.is_replica() {
-        return Ok((tasks, keys));
+        return Ok(tasks);
     }
-    for (number, event) in events.into_iter().enumerate() {
+    for (number, event) in (first..).zip(events) {
         let Some(target) = session.target_table(&view, event.table)? else { continue };
         let Some(of_table) = &target.foreign_keys else { continue };
         let mut add = |key: &Arc<CompiledKey>, what: What| {
@@ -186,7 +186,7 @@ fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>,
             tasks.push(Task { constraint: key.definition.oid, child: key.child, number, what });
         };
         for key in of_table.referenced_by.iter().filter(|key| !key.definition.is_action_disabled) {
-            add_gone(key, &event, !session.settings.replaces_rows(), &mut add);
+            add_gone(key, event, !session.settings.replaces_rows(), &mut add);
         }
         for key in of_table.references.iter().filter(|key| !key.definition.is_check_disabled) {
             let Some(new) = &event.new else { continue };
@@ -196,16 +196,16 @@ fn tasks_of(session: &SessionState, events: Vec<RowEvent>) -> Result<(Vec<Task>,
             // With MATCH SIMPLE a NULL references nothing; with MATCH FULL only NULLs do.
             if nulls == values.len()
                 || (nulls > 0 && !key.definition.is_full)
-                || (is_same && !moves(&target, &event)?)
+                || (is_same && !moves(&target, event)?)
             {
                 continue;
             }
-            let is_kept = is_same || nulls == 0 && is_respelled(key, &event, &values);
+            let is_kept = is_same || nulls == 0 && is_respelled(key, event, &values);
             let (storage, row) = (event.storage, event.key.clone());
             add(key, What::Referencing { storage, row, values, is_kept });
         }
     }
-    Ok((tasks, keys))
+    Ok(tasks)
 }
 
 fn moves(target: &TargetTable, event: &RowEvent) -> Result<bool, Report> {
@@ -273,51 +273,104 @@ fn actions_interfere(tasks: &[Task], keys: &Keys) -> bool {
     !shared.is_disjoint(&assigned)
 }
 
-/// Runs tasks and returns the first violation. With `missing`, a reference to a missing row is not
-/// a violation yet.
+/// Runs the tasks of `keys`: a constraint that was dropped demands nothing. Fails with the first
+/// violation. With `missing`, a reference to a missing row is not a violation yet.
+///
+/// The children of all removed parents are dealt with first, because an action may remove a row
+/// whose own reference is bad. Then come the new references.
 async fn run(
     session: &mut SessionState,
-    tasks: Vec<Task>,
+    tasks: Tasks,
     keys: &Keys,
     found: &mut FoundKeys,
     mut missing: Option<&mut HashSet<Bytes>>,
     rounds: &mut [Round],
 ) -> Result<(), Report> {
+    let mut violations = match tasks.gone.is_empty() {
+        true => Vec::new(),
+        false => Box::pin(follow_all_parents(session, tasks.gone, keys, rounds)).await?,
+    };
+    for piece in tasks.referencing.into_pieces() {
+        let mut referencing: BTreeMap<Oid, Vec<Reference>> = BTreeMap::new();
+        for Task { constraint, number, what, .. } in piece? {
+            if let What::Referencing { storage, row, values, is_kept } = what {
+                let reference = Reference { number, storage, row, values, is_kept };
+                referencing.entry(constraint).or_default().push(reference);
+            }
+        }
+        for (constraint, rows) in referencing {
+            let Some(key) = keys.get(&constraint) else { continue };
+            let violation =
+                check_references(session, key, rows, found, missing.as_deref_mut()).await?;
+            violations.extend(violation.map(|(number, report)| (number, constraint, report)));
+        }
+        if !violations.is_empty() {
+            break;
+        }
+    }
+    first_of(violations)
+}
+
+fn first_of(violations: Vec<Violation>) -> Result<(), Report> {
+    match violations.into_iter().min_by_key(|(number, constraint, _)| (*number, *constraint)) {
+        Some((_, _, report)) => Err(report),
+        None => Ok(()),
+    }
+}
+
+/// [`follow_parents`] for any number of them, some thousands at a time.
+///
+/// Parents whose new keys pass to their children all wait for the last turn. One may have taken the
+/// old key of another, and then a later turn would find the children that have just followed it.
+async fn follow_all_parents(
+    session: &mut SessionState,
+    gone: SpillList<Task>,
+    keys: &Keys,
+    rounds: &mut [Round],
+) -> Result<Vec<Violation>, Report> {
+    let cascades = keys.values().any(|key| key.definition.on_update == ReferentialAction::Cascade);
+    let waits = |task: &Task| cascades && matches!(task.what, What::Gone { new: Some(_), .. });
+    let memory = Reservation::new("the changed keys of referenced rows");
+    let (mut tasks, mut waiting) = (Vec::new(), 0);
+    for piece in gone.into_pieces() {
+        if tasks.len() - waiting >= PARENTS_AT_ONCE {
+            let now = tasks.extract_if(waiting.., |task| !waits(task)).collect();
+            let bytes = tasks[waiting..].iter().map(|task| size_of::<Task>() + task.heap_bytes());
+            memory.grow(bytes.sum())?;
+            waiting = tasks.len();
+            first_of(follow_parents(session, now, keys, rounds).await?)?;
+        }
+        tasks.extend(piece?.into_iter().filter(|task| keys.contains_key(&task.constraint)));
+    }
+    follow_parents(session, tasks, keys, rounds).await
+}
+
+/// Refuses the removal of referenced keys that have children, or carries out their actions.
+async fn follow_parents(
+    session: &mut SessionState,
+    tasks: Vec<Task>,
+    keys: &Keys,
+    rounds: &mut [Round],
+) -> Result<Vec<Violation>, Report> {
     // Deletions and updates of a constraint's rows apart: they may have other actions. So are the
     // changes of each earlier action: two of them may have changed one row, one after the other.
     let mut gone: BTreeMap<(usize, Oid, usize, bool), Vec<RemovedParent>> = BTreeMap::new();
     // Where the order shows, all constraints of a row come before the next row, as in PostgreSQL.
     let is_by_row = actions_interfere(&tasks, keys);
     let ends = rounds.iter().nth_back(1).map(|it| it.action_ends.clone()).unwrap_or_default();
-    let mut referencing: BTreeMap<Oid, Vec<Reference>> = BTreeMap::new();
     for task in tasks {
+        let What::Gone { action, old, new, .. } = task.what else { continue };
         let key = &keys[&task.constraint];
-        match task.what {
-            What::Gone { action, old, new, .. } => {
-                let canonical = key.canonical(&old)?;
-                if !key.definition.is_validated {
-                    // A child that a trigger keeps from following this parent is no old orphan.
-                    session.transaction.excuses((task.constraint, Some(&canonical)), Orphans::Gone);
-                }
-                // A row is deleted only once, so all deletions of a round go together.
-                let cause =
-                    new.as_ref().map_or(0, |_| ends.partition_point(|end| *end <= task.number));
-                let turn = if is_by_row { task.number } else { 0 };
-                let gone = gone.entry((turn, task.constraint, cause, new.is_some())).or_default();
-                gone.push(RemovedParent { number: task.number, action, canonical, old, new });
-            }
-            What::Referencing { storage, row, values, is_kept } => {
-                referencing.entry(task.constraint).or_default().push(Reference {
-                    number: task.number,
-                    storage,
-                    row,
-                    values,
-                    is_kept,
-                });
-            }
-            // Triggers are no keys.
-            What::Fires(_) => {}
+        let canonical = key.canonical(&old)?;
+        if !key.definition.is_validated {
+            // A child that a trigger keeps from following this parent is no old orphan.
+            session.transaction.excuses((task.constraint, Some(&canonical)), Orphans::Gone);
         }
+        // A row is deleted only once, so all deletions of a round go together.
+        let cause = new.as_ref().map_or(0, |_| ends.partition_point(|end| *end <= task.number));
+        let turn = if is_by_row { task.number } else { 0 };
+        let gone = gone.entry((turn, task.constraint, cause, new.is_some())).or_default();
+        gone.push(RemovedParent { number: task.number, action, canonical, old, new });
     }
     let mut violations: Vec<Violation> = Vec::new();
     for ((_, constraint, ..), rows) in gone {
@@ -346,16 +399,7 @@ async fn run(
             round.action_ends.push(session.statement.row_events.len());
         }
     }
-    for (constraint, rows) in referencing {
-        let violation =
-            check_references(session, &keys[&constraint], rows, found, missing.as_deref_mut())
-                .await?;
-        violations.extend(violation.map(|(number, report)| (number, constraint, report)));
-    }
-    match violations.into_iter().min_by_key(|(number, constraint, _)| (*number, *constraint)) {
-        Some((_, _, report)) => Err(report),
-        None => Ok(()),
-    }
+    Ok(violations)
 }
 
 /// A row of the referencing table, and what it references.

@@ -8,6 +8,7 @@ use arrow::array::{Array, AsArray, RecordBatch};
 use arrow::datatypes::UInt64Type;
 use batch::context::StatementContext;
 use batch::freshness::IndexFreshness;
+use batch::memory::Spillable;
 use binder::expr::type_name;
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
@@ -25,6 +26,7 @@ use schema::isolation::concurrent_change;
 use schema::names::collation_name;
 use schema::schema_view::SchemaView;
 use schema::target_table::TargetTable;
+use serde::{Deserialize, Serialize};
 use syntax::ast::{Expr, ObjectName, Query, RelationName};
 use syntax::parse::ParsedStatement;
 
@@ -53,11 +55,18 @@ pub(super) struct RemovedParent {
 }
 
 /// A referencing row.
+#[derive(Serialize, Deserialize)]
 pub(super) struct Child {
     pub key: Bytes,
     pub version: Timestamp,
     /// What it references, as bytes.
     pub parent: Bytes,
+}
+
+impl Spillable for Child {
+    fn heap_bytes(&self) -> usize {
+        self.key.len() + self.parent.len()
+    }
 }
 
 /// The referencing table as the session sees it now.
@@ -89,11 +98,17 @@ pub(super) async fn refuse(
     may_be_replaced: bool,
 ) -> Result<Option<(usize, Report)>, Report> {
     for _ in 0..ATTEMPTS_MAX {
-        let children = find(session, key, gone).await?;
-        if children.is_empty() {
+        let mut firsts: HashMap<Bytes, Child> = HashMap::new();
+        let mut keep = |child: Child| {
+            firsts.entry(child.parent.clone()).or_insert(child);
+            Ok(())
+        };
+        find(session, key, gone, &mut keep).await?;
+        if firsts.is_empty() {
             return Ok(None);
         }
-        let Some(mut referenced) = locked_references(session, key, children).await? else {
+        let firsts = firsts.into_values().collect();
+        let Some(mut referenced) = locked_references(session, key, firsts).await? else {
             continue;
         };
         if may_be_replaced {
@@ -122,14 +137,9 @@ pub(super) async fn refuse(
 async fn locked_references(
     session: &mut SessionState,
     key: &CompiledKey,
-    children: Vec<Child>,
+    firsts: Vec<Child>,
 ) -> Result<Option<HashSet<Bytes>>, Report> {
     let target = child_table(session, key)?;
-    let mut firsts: HashMap<Bytes, Child> = HashMap::new();
-    for child in children {
-        firsts.entry(child.parent.clone()).or_insert(child);
-    }
-    let firsts: Vec<Child> = firsts.into_values().collect();
     let (wait, coordinator) = (session.lock_wait(), Arc::clone(&session.coordinator));
     let keeps_snapshot = session.transaction.snapshot().is_some();
     let transaction = session.transaction.transaction(&coordinator).await?;
@@ -153,17 +163,18 @@ async fn locked_references(
     Ok(Some(referenced))
 }
 
-/// The rows of the referencing table that reference one of these.
+type Visit<'a> = &'a mut (dyn FnMut(Child) -> Result<(), Report> + Send);
+
+/// Visits the rows of the referencing table that reference one of these.
 pub(super) async fn find(
     session: &mut SessionState,
     key: &CompiledKey,
     gone: &[RemovedParent],
-) -> Result<Vec<Child>, Report> {
+    visit: Visit<'_>,
+) -> Result<(), Report> {
     let wanted: HashSet<&Bytes> = gone.iter().map(|gone| &gone.canonical).collect();
     let is_indexed = has_access(session, &*child_table(session, key)?, key);
     let at_once = if is_indexed { KEYS_BY_INDEX } else { KEYS_BY_SCAN };
-    let (mut children, memory) =
-        (Vec::new(), batch::memory::Reservation::new("the referencing rows"));
     let mut in_order: Vec<&RemovedParent> = gone.iter().collect();
     in_order.sort_by(|a, b| a.canonical.cmp(&b.canonical));
     for chunk in in_order.chunks(at_once) {
@@ -177,14 +188,11 @@ pub(super) async fn find(
         };
         let mut stream = run_plan(session, &context, &prepared, &delete.source, &values).await?;
         while let Some(batch) = stream.next().await {
-            let batch = batch?;
-            memory.grow(batch.get_array_memory_size())?;
-            read(&batch, &target, key, &wanted, &mut children)?;
+            read(&batch?, &target, key, &wanted, visit)?;
         }
     }
     // If the key was dropped before the snapshot, these rows may have been written without it.
-    child_table(session, key)?;
-    Ok(children)
+    child_table(session, key).map(drop)
 }
 
 /// Whether the table's key or an index begins with a referencing column.
@@ -310,7 +318,7 @@ fn read(
     target: &TargetTable,
     key: &CompiledKey,
     wanted: &HashSet<&Bytes>,
-    children: &mut Vec<Child>,
+    visit: Visit<'_>,
 ) -> Result<(), Report> {
     let form = || Report::internal("the search for referencing rows gives other columns");
     let keys = batch.column(0).as_binary_opt::<i32>().ok_or_else(form)?;
@@ -336,7 +344,7 @@ fn read(
             && wanted.contains(&parent)
         {
             let version = Timestamp(versions.value(row));
-            children.push(Child { key: Bytes::copy_from_slice(keys.value(row)), version, parent });
+            visit(Child { key: Bytes::copy_from_slice(keys.value(row)), version, parent })?;
         }
     }
     Ok(())

@@ -84,8 +84,8 @@ pub(crate) async fn check(
     child: &TargetTable,
 ) -> Result<bool, Report> {
     let events = std::mem::take(&mut session.statement.row_events);
-    let is_done = match &events[..] {
-        [RowEvent { old: None, new: Some(row), .. }] => {
+    let is_done = match events.only() {
+        Some(RowEvent { old: None, new: Some(row), .. }) => {
             lock_parents(session, prepared, child, row).await?
         }
         _ => false,
