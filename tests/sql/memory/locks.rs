@@ -53,3 +53,19 @@ fn a_request_for_a_lock_that_cannot_be_read_fails() {
     writer.execute("ROLLBACK").unwrap();
     assert_eq!(try_lock(&mut other, 1, "UPDATE"), Ok(true));
 }
+
+#[test]
+fn a_new_row_of_a_load_stays_locked_when_its_update_is_undone() {
+    let directory = tempfile::tempdir().unwrap();
+    let partita = Partita::start_with(directory.path(), &[], &ENVIRONMENT).unwrap();
+    let [mut loader, mut other] = [(); 2].map(|()| connect(&partita));
+    other.execute("CREATE TABLE t (id int PRIMARY KEY, n int)").unwrap();
+    other.execute("SET lock_timeout = '200ms'").unwrap();
+    loader.execute("BEGIN; INSERT INTO t SELECT i, 0 FROM generate_series(1, 150000) i").unwrap();
+    loader.execute("SAVEPOINT s; UPDATE t SET n = 1 WHERE id BETWEEN 149000 AND 149001").unwrap();
+    for step in ["SELECT count(*) FROM t WHERE n = 1", "ROLLBACK TO s"] {
+        loader.execute(step).unwrap();
+        let refused = other.execute("INSERT INTO t VALUES (149000, 2)").map(drop).unwrap_err();
+        assert!(matches!(&refused, ClientError::Server(it) if it.code == "55P03"), "{refused}");
+    }
+}

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use rpc::locks::LockMode;
 use storage::{Engine, StorageError};
 
@@ -32,8 +32,17 @@ struct Loader {
     id: TransactionId,
     engine: Arc<Engine>,
     places: BTreeSet<(RelationId, ShardId)>,
-    /// The locks that were entered again, with the timestamps of their intents.
-    restored: Mutex<Vec<(LockId, Timestamp)>>,
+    restored: Mutex<Vec<Restored>>,
+}
+
+/// A lock that was entered again.
+#[derive(Debug)]
+struct Restored {
+    id: LockId,
+    relation: RelationId,
+    key: Box<[u8]>,
+    /// When the last intent of the row was written. There may be older ones.
+    written: Timestamp,
 }
 
 impl Loader {
@@ -86,27 +95,32 @@ impl ImplicitLocks {
                 return Ok(true);
             }
             shard.insert(id, Entry::new(holder, LockMode::ForUpdate));
-            loader.restored.lock().push((id, written));
+            loader.restored.lock().push(Restored { id, relation, key: key.into(), written });
             break;
         }
         Ok(false)
     }
 
-    /// Returns the locks to release because the intents above `after` are undone.
+    /// Returns the locks to release because the store has undone the intents above `after`. A lock
+    /// stays if its row has an older intent, or cannot be read.
     pub(super) fn undo(&self, id: TransactionId, after: Timestamp) -> Vec<LockId> {
-        let mut loaders = self.loaders.write();
-        let Some(loader) = loaders.iter_mut().find(|loader| loader.id == id) else {
+        // The exclusive guard waits for requests that have read an intent before it was undone.
+        let loaders = RwLockWriteGuard::downgrade(self.loaders.write());
+        let Some(loader) = loaders.iter().find(|loader| loader.id == id) else {
             return Vec::new();
         };
-        let undone = loader.restored.get_mut().extract_if(.., |(_, written)| *written > after);
-        undone.map(|(id, _)| id).collect()
+        let is_undone = |lock: &mut Restored| {
+            lock.written > after && matches!(loader.intent(lock.relation, &lock.key), Ok(None))
+        };
+        loader.restored.lock().extract_if(.., is_undone).map(|lock| lock.id).collect()
     }
 
     /// Returns the locks to release because the transaction has ended.
     pub(super) fn end(&self, id: TransactionId) -> Vec<LockId> {
         let mut loaders = self.loaders.write();
         let ended = loaders.extract_if(.., |loader| loader.id == id);
-        let ids = ended.flat_map(|loader| loader.restored.into_inner()).map(|(id, _)| id).collect();
+        let ids =
+            ended.flat_map(|loader| loader.restored.into_inner()).map(|lock| lock.id).collect();
         self.has_any.store(!loaders.is_empty(), Ordering::SeqCst);
         ids
     }

@@ -87,6 +87,29 @@ fn an_intent_stands_for_its_lock() {
     assert_eq!(table.len(), 2);
 }
 
+#[test]
+fn an_implicit_lock_stays_until_the_first_write_of_its_row_is_undone() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = Engine::open(EngineOptions::new(directory.path())).unwrap();
+    let (table, relation, shard) = (LockTable::new(), RelationId(7), ShardId(0));
+    let [mut loader, mut other] = [1, 2].map(|n| Held::new(&table, owner(n)));
+    let transaction = TransactionId(1);
+    for at in [5, 7].map(Timestamp) {
+        let value = Some(Bytes::new());
+        let changes = vec![Change { relation, key: vec![1].into(), value, before: None }];
+        engine.append(&[vec![(shard, Record::Provisional { transaction, at, changes })]]).unwrap();
+    }
+    loader.make_implicit(0, &engine, [(relation, shard)].into());
+    assert!(!other.take_free(&key(1), LockMode::ForUpdate));
+    for (after, at, is_free) in [(6, 8, false), (4, 9, true)] {
+        let (after, at) = (Timestamp(after), Timestamp(at));
+        let undo = Record::Undo { transaction, after, at };
+        engine.append(&[vec![(shard, undo)]]).unwrap();
+        loader.undo_implicit(after);
+        assert_eq!(other.take_free(&key(1), LockMode::ForUpdate), is_free);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 40, ..ProptestConfig::default() })]
 
