@@ -82,3 +82,43 @@ fn deferred_checks_that_have_spilled_follow_savepoints() {
         ]);
     });
 }
+
+/// A child with so many partitions, in the first of which every hundredth parent has a row.
+fn partitioned_child(partitions: usize, action: &str) -> String {
+    let partition = |n| format!("CREATE TABLE child_{n} PARTITION OF child FOR VALUES IN ({n});");
+    format!(
+        "CREATE TABLE child (n int, parent int REFERENCES parent {action}) PARTITION BY LIST (n); \
+         {} INSERT INTO child SELECT 0, id FROM parent WHERE id % 100 = 0",
+        (0..partitions).map(partition).collect::<String>()
+    )
+}
+
+#[test]
+fn an_action_runs_once_for_all_partitions_of_a_child() {
+    with_one_process(|watched| {
+        watched.expect(&PARENTS);
+        watched.expect(&[
+            (&partitioned_child(7, "ON DELETE CASCADE"), "INSERT 0 400"),
+            (
+                "CREATE SEQUENCE fired; CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS \
+                 $$BEGIN PERFORM nextval('fired'); RETURN NULL; END$$; CREATE TRIGGER keep BEFORE \
+                 DELETE ON child FOR EACH ROW EXECUTE FUNCTION keep()",
+                "CREATE TRIGGER",
+            ),
+            ("DELETE FROM parent WHERE id <= 8000", "DELETE 8000"),
+            ("SELECT currval('fired')", "80"),
+        ]);
+    });
+}
+
+#[test]
+fn a_changed_key_counts_once_for_all_partitions_of_a_child() {
+    with_one_process(|watched| {
+        watched.expect(&PARENTS);
+        watched.expect(&[
+            (&partitioned_child(50, "ON UPDATE CASCADE"), "INSERT 0 400"),
+            ("UPDATE parent SET id = -id WHERE id <= 5000", "UPDATE 5000"),
+            ("SELECT count(*) FROM child WHERE parent < 0", "50"),
+        ]);
+    });
+}

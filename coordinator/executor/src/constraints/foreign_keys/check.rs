@@ -334,15 +334,23 @@ async fn follow_all_parents(
     let (mut tasks, mut waiting) = (Vec::new(), 0);
     for piece in gone.into_pieces() {
         if tasks.len() - waiting >= PARENTS_AT_ONCE {
-            let now = tasks.extract_if(waiting.., |task| !waits(task)).collect();
-            let bytes = tasks[waiting..].iter().map(|task| size_of::<Task>() + task.heap_bytes());
-            memory.grow(bytes.sum())?;
-            waiting = tasks.len();
+            // An action runs once for the tasks that a row has for the partitions of a child, so
+            // they belong to one turn. The next piece may have more tasks of the last row.
+            let last = rows(&tasks[waiting..]).next_back().map_or(0, <[Task]>::len);
+            let now = tasks.extract_if(waiting..tasks.len() - last, |task| !waits(task)).collect();
+            let kept = &tasks[waiting..tasks.len() - last];
+            memory.grow(rows(kept).map(|row| size_of::<Task>() + row[0].heap_bytes()).sum())?;
+            waiting += kept.len();
             first_of(follow_parents(session, now, keys, rounds).await?)?;
         }
         tasks.extend(piece?.into_iter().filter(|task| keys.contains_key(&task.constraint)));
     }
     follow_parents(session, tasks, keys, rounds).await
+}
+
+/// The tasks of each row.
+fn rows(tasks: &[Task]) -> impl DoubleEndedIterator<Item = &[Task]> {
+    tasks.chunk_by(|a, b| a.number == b.number)
 }
 
 /// Refuses the removal of referenced keys that have children, or carries out their actions.
