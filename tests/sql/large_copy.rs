@@ -116,3 +116,28 @@ fn its_progress_is_shown_until_it_ends() {
         assert_eq!((ours.len(), &ours), (2, &theirs));
     });
 }
+
+#[test]
+fn its_progress_is_for_its_role_and_for_monitors() {
+    let watcher = "CREATE ROLE monitor IN ROLE pg_read_all_stats; CREATE ROLE stranger;
+        CREATE TABLE seen (who text, commands int, details int, counters int);
+        GRANT INSERT ON seen TO public;
+        CREATE FUNCTION look() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
+            EXECUTE format('SET ROLE %I', tg_name);
+            INSERT INTO seen SELECT tg_name, count(pid), count(relid),
+                (SELECT count(param1) FROM pg_stat_get_progress_info('COPY'))
+            FROM pg_stat_progress_copy;
+            RESET ROLE;
+            RETURN NULL;
+        END$$;
+        CREATE TRIGGER monitor AFTER INSERT ON t EXECUTE FUNCTION look();
+        CREATE TRIGGER stranger AFTER INSERT ON t EXECUTE FUNCTION look()";
+    with_clients(|clients| {
+        let [ours, theirs] = clients.each_mut().map(|client| {
+            client.execute(watcher).unwrap();
+            client.copy_in(TEXT, "").unwrap();
+            client.execute("SELECT * FROM seen ORDER BY who").unwrap().rows
+        });
+        assert_eq!((ours.len(), &ours), (2, &theirs));
+    });
+}

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use catalog::objects::privileges::Members;
+use catalog::objects::roles::READ_ALL_STATS;
 use changes::slots::{current_lsn, has_slots};
 use common::datum::Datum;
 use common::error::Report;
@@ -117,7 +118,8 @@ fn progress(system: &SystemContext, command: &str) -> Result<Datum, Report> {
         };
         let database = state.database_named(&session.database)?.oid;
         let mut row = vec![Datum::Int4(session.pid), Datum::Oid(database.0)];
-        if state.has_privileges_of(system.settings.role, session.role) {
+        let is_granted = |role| state.has_privileges_of(system.settings.role, role);
+        if is_granted(session.role) || is_granted(READ_ALL_STATS) {
             row.push(Datum::Oid(table.0));
             row.extend(counters.map(Datum::Int8));
         }

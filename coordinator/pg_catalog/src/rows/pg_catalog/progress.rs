@@ -1,12 +1,12 @@
 //! The long commands of all coordinators. As in PostgreSQL, their details are for those who have the
-//! privileges of the session's role.
+//! privileges of the session's role or of `pg_read_all_stats`.
 
-use catalog::objects::privileges::Members;
 use common::datum::Datum;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use rpc::coordinator_api::{IndexBuild, SessionInfo};
 
+use super::activity::is_open;
 use crate::rows::{NULL, Reading, Row, big, oid, text};
 
 pub(crate) fn pg_stat_progress_create_index(reading: Reading<'_>) -> BoxFuture<'_, Vec<Row>> {
@@ -41,12 +41,12 @@ fn commands(
 ) -> BoxFuture<'_, Vec<Row>> {
     async move {
         let Some(coordinator) = &reading.system.coordinator else { return Vec::new() };
-        let (state, role) = (reading.catalog, reading.system.settings.role);
+        let state = reading.catalog;
         let row = |session: SessionInfo| {
-            let details = details(&session)?;
+            let (details, is_open) = (details(&session)?, is_open(&reading, &session));
             let database = state.database_named(&session.database).map_or(NULL, |it| oid(it.oid));
             let mut row = vec![Datum::Int4(session.pid), database, text(session.database)];
-            if state.has_privileges_of(role, session.role) {
+            if is_open {
                 row.extend(details);
             }
             Some(row)
