@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use batch::direct::needs_session;
 use batch::memory::Reservation;
 use batch::memory::batch_sizes::total_bytes;
 use catalog::objects::routines::Volatility;
@@ -114,8 +115,11 @@ impl Relocking {
             true => asks_for_identity(declare, plan),
             false => depends_on_session(session, declare, plan),
         };
-        let asks =
-            |count: &RowCount| matches!(count, RowCount::Value(it) if has_part(it, reads_identity));
+        let reads = |part: &Expr| match part {
+            Expr::ScalarFunction(call) if !is_volatile => needs_session(&call.func),
+            _ => reads_identity(part),
+        };
+        let asks = |count: &RowCount| matches!(count, RowCount::Value(it) if has_part(it, reads));
         if !plans().any(depends) && !counts().any(asks) {
             return None;
         }
