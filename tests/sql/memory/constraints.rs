@@ -112,13 +112,37 @@ fn an_action_runs_once_for_all_partitions_of_a_child() {
 }
 
 #[test]
-fn a_changed_key_counts_once_for_all_partitions_of_a_child() {
+fn changed_keys_take_no_memory_for_each_partition_of_a_child() {
     with_one_process(|watched| {
         watched.expect(&PARENTS);
         watched.expect(&[
             (&partitioned_child(50, "ON UPDATE CASCADE"), "INSERT 0 400"),
             ("UPDATE parent SET id = -id WHERE id <= 5000", "UPDATE 5000"),
             ("SELECT count(*) FROM child WHERE parent < 0", "50"),
+        ]);
+    });
+}
+
+#[test]
+fn no_deletion_of_a_large_statement_overtakes_an_update() {
+    with_one_process(|watched| {
+        watched.expect(&[
+            (
+                "CREATE TABLE parent (id int PRIMARY KEY, other int UNIQUE); INSERT INTO parent \
+                 VALUES (-5, -1); INSERT INTO parent SELECT i, i - 1 FROM generate_series(1, 12000) i",
+                "INSERT 0 12000",
+            ),
+            (
+                "CREATE TABLE child (parent int REFERENCES parent ON UPDATE CASCADE REFERENCES \
+                 parent (other) ON DELETE CASCADE); INSERT INTO child VALUES (1)",
+                "INSERT 0 1",
+            ),
+            (
+                "WITH first AS (UPDATE parent SET id = -1 WHERE id = 1 RETURNING 1) DELETE FROM \
+                 parent WHERE id > 1 AND (SELECT count(*) FROM first) = 1",
+                "DELETE 11999",
+            ),
+            ("TABLE child", "-1"),
         ]);
     });
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use batch::memory::{Reservation, SpillList, Spillable};
+use batch::memory::SpillList;
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
 use common::datum::{Datum, are_identical};
@@ -318,39 +318,36 @@ fn first_of(violations: Vec<Violation>) -> Result<(), Report> {
     }
 }
 
-/// [`follow_parents`] for any number of them, some thousands at a time.
-///
-/// Parents whose new keys pass to their children all wait for the last turn. One may have taken the
-/// old key of another, and then a later turn would find the children that have just followed it.
+/// [`follow_parents`] for any number of them, in turns of some thousands. A row takes a unique key
+/// only after the row that had it, so no turn finds the children that have followed another parent.
 async fn follow_all_parents(
     session: &mut SessionState,
     gone: SpillList<Task>,
     keys: &Keys,
     rounds: &mut [Round],
 ) -> Result<Vec<Violation>, Report> {
-    let cascades = keys.values().any(|key| key.definition.on_update == ReferentialAction::Cascade);
-    let waits = |task: &Task| cascades && matches!(task.what, What::Gone { new: Some(_), .. });
-    let memory = Reservation::new("the changed keys of referenced rows");
-    let (mut tasks, mut waiting) = (Vec::new(), 0);
+    // A turn has its deletions first. That order shows if a default references a later row.
+    let sets_defaults = keys.values().any(|key| {
+        [key.definition.on_delete, key.definition.on_update]
+            .contains(&ReferentialAction::SetDefault)
+    });
+    let deletes = |task: &Task| matches!(task.what, What::Gone { new: None, .. });
+    let mut turn: Vec<Task> = Vec::new();
     for piece in gone.into_pieces() {
-        if tasks.len() - waiting >= PARENTS_AT_ONCE {
+        for task in piece?.into_iter().filter(|task| keys.contains_key(&task.constraint)) {
             // An action runs once for the tasks that a row has for the partitions of a child, so
-            // they belong to one turn. The next piece may have more tasks of the last row.
-            let last = rows(&tasks[waiting..]).next_back().map_or(0, <[Task]>::len);
-            let now = tasks.extract_if(waiting..tasks.len() - last, |task| !waits(task)).collect();
-            let kept = &tasks[waiting..tasks.len() - last];
-            memory.grow(rows(kept).map(|row| size_of::<Task>() + row[0].heap_bytes()).sum())?;
-            waiting += kept.len();
-            first_of(follow_parents(session, now, keys, rounds).await?)?;
+            // they belong to one turn. Deferred tasks have no rounds, and no actions.
+            let may_end = |last: &Task| last.number != task.number || rounds.is_empty();
+            if turn.last().is_some_and(may_end)
+                && (turn.len() >= PARENTS_AT_ONCE
+                    || sets_defaults && deletes(&turn[0]) != deletes(&task))
+            {
+                first_of(follow_parents(session, std::mem::take(&mut turn), keys, rounds).await?)?;
+            }
+            turn.push(task);
         }
-        tasks.extend(piece?.into_iter().filter(|task| keys.contains_key(&task.constraint)));
     }
-    follow_parents(session, tasks, keys, rounds).await
-}
-
-/// The tasks of each row.
-fn rows(tasks: &[Task]) -> impl DoubleEndedIterator<Item = &[Task]> {
-    tasks.chunk_by(|a, b| a.number == b.number)
+    follow_parents(session, turn, keys, rounds).await
 }
 
 /// Refuses the removal of referenced keys that have children, or carries out their actions.
