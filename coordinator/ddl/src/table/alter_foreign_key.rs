@@ -250,6 +250,12 @@ async fn find_key(
         own.push(value.clone());
         not_null.push(presence(value.clone(), from.ty, true));
         is_wanted.get_or_insert_with(|| presence(other.clone(), to.ty, has_parent));
+        // The referenced column's collation decides, also if it is the default one.
+        if to.collation.is_none()
+            && from.collation.is_some_and(|it| !it.definition().compares_bytes())
+        {
+            value = value.collated(Some(ObjectName::new(["pg_catalog", "default"])));
+        }
         // The operator between the two types may take other values for equal than the key does.
         if is_cast(from.ty, to.ty) {
             value = value.cast(name_of(to.ty.without_alias().without_typmod())?);
