@@ -8,12 +8,13 @@ use crate::client::{Answer, Report};
 /// The classes of errors that a row causes. The order of rows decides which of them comes first.
 const ROW_ERRORS: [&str; 6] = ["21", "22", "23", "27", "44", "P0"];
 
-/// An update under FOR UPDATE counts there as one of the key, so a waiter reads the row again.
+/// An update under FOR UPDATE counts there as one of the key, so a waiter reads the row again. An
+/// upsert takes that lock if it assigns a column of a key.
 pub(super) fn shares_key_after_wait(history: &History, event: &Event) -> bool {
     let others = open_steps(&history.events[..event.begun], &event.step);
     event.wait == Wait::Blocked
         && event.step.sql.contains("FOR KEY SHARE")
-        && others.iter().any(|it| it.sql.contains("FOR UPDATE"))
+        && others.iter().any(|it| it.sql.contains("FOR UPDATE") || it.sql.contains("DO UPDATE"))
 }
 
 /// Whether PostgreSQL's error follows from its implementation, so that a step may succeed
@@ -55,10 +56,12 @@ pub(super) fn is_own_limit(history: &History, at: usize, report: &Report) -> boo
         "23503" if has_run("'-NaN'") && has_run("UPDATE RESTRICT") && updates_parent() => true,
         // Each second update of a row in a transaction checks its unchanged reference.
         "23503" => {
-            let is_second = history.events[at].status != 'I' || step.sql.starts_with("DO");
+            let is_second = history.events[at].status != 'I'
+                || step.sql.starts_with("DO")
+                || step.sql.contains("generate_series");
             is_second
                 && !step.sql.contains("INSERT")
-                && history.has("unvalidated")
+                && (history.has("unvalidated") || !history.allows("foreign-key"))
                 && report.message.starts_with("insert or update")
                 && !step.has("ddl")
         }
