@@ -38,7 +38,7 @@ fn bytes_of_table_files(directory: &Path) -> u64 {
     let files =
         std::fs::read_dir(directory.join("data/worker-1/base")).unwrap().map(Result::unwrap);
     let tables = files.filter(|file| file.path().extension().is_some_and(|it| it == "table"));
-    tables.map(|file| file.metadata().unwrap().len()).sum()
+    tables.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
 }
 
 #[test]
@@ -62,9 +62,17 @@ fn sizes_and_scans_by_bounds_follow_the_changes() {
     client.execute("ANALYZE t").unwrap();
     let distinct = number(&mut client, "SELECT n_distinct FROM pg_stats WHERE attname = 'price'");
     assert!(distinct < -0.95, "{distinct}");
-    let size = number(&mut client, "SELECT pg_relation_size('t')");
-    let on_disk = bytes_of_table_files(directory.path()) as f64;
-    assert!((size / on_disk - 1.0).abs() < 0.1, "{size} bytes, but {on_disk} on disk");
+    // While the rows are being rewritten as columns, the disk has both files.
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let size = number(&mut client, "SELECT pg_relation_size('t')");
+        let on_disk = bytes_of_table_files(directory.path()) as f64;
+        if (size / on_disk - 1.0).abs() < 0.1 {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{size} bytes, but {on_disk} on disk");
+        std::thread::sleep(Duration::from_millis(200));
+    }
 
     // One row leaves the range and one enters it, both in blocks whose bounds do not change.
     let set = |id: u32, like| format!("UPDATE t SET (at, price, n) = ({like}) WHERE id = {id}");

@@ -208,7 +208,7 @@ impl WriteSet {
         std::mem::take(&mut self.events)
     }
 
-    /// Memory that its events take. They have the old rows, which may be far larger than the writes.
+    /// Memory that its events take. They have the old rows, which may be larger than the writes.
     pub fn event_bytes(&self) -> usize {
         self.event_bytes
     }

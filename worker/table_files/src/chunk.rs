@@ -148,8 +148,9 @@ impl Column {
         matches!(self.values, Values::None) || self.present.as_ref().is_some_and(lacks)
     }
 
-    /// Appends a number for each of some rows. It returns false and appends nothing unless the block
-    /// has no NULL, and stores numbers, as it does for values of up to 8 bytes and short decimals.
+    /// Appends a number for each of some rows. It returns false and appends nothing unless the
+    /// block has no NULL, and stores numbers, as it does for values of up to 8 bytes and short
+    /// decimals.
     pub fn append_numbers(&self, rows: Range<usize>, out: &mut Vec<i64>) -> bool {
         let (Values::Numbers(numbers), None) = (&self.values, &self.present) else { return false };
         out.extend(rows.map(|row| numbers.get(row)));

@@ -458,8 +458,8 @@ async fn existing_entries(
     Ok(found)
 }
 
-/// Waits until the feed, which builds the index by itself, has everything of now. That takes as long
-/// as the table is large, so only a cancel or `statement_timeout` ends the wait.
+/// Waits until the feed, which builds the index by itself, has everything of now. That takes as
+/// long as the table is large, so only a cancel or `statement_timeout` ends the wait.
 async fn async_entries(
     session: &SessionState,
     state: &CatalogState,

@@ -168,7 +168,7 @@ pub(super) async fn check(
     for piece in rows.into_pieces() {
         for row in piece? {
             let old = values(&row.old)?;
-            // A pending check finds its row by the very values, so another form of them is a change.
+            // A pending check finds its row by the very values, so another form is a change.
             let is_changed =
                 |new: &Vec<Datum>| old.as_ref().is_none_or(|old| !are_identical(old, new));
             written.extend(values(&row.new)?.filter(is_changed));

@@ -1,4 +1,4 @@
-//! From the fields of COPY's data to the visible rows of its table, and the context of their errors.
+//! From the fields of COPY's data to the visible rows of its table, and the context of errors.
 
 use std::sync::Arc;
 

@@ -130,8 +130,8 @@ impl ReadAhead {
         }
     }
 
-    /// Takes a row that begins in this line, or returns false. Then the caller must take all earlier
-    /// rows before that one.
+    /// Takes a row that begins in this line, or returns false. Then the caller must take all
+    /// earlier rows before that one.
     #[inline]
     pub(super) fn offer(
         &mut self,

@@ -2,9 +2,9 @@
 //! written.
 //!
 //! Unless the plan is [paced](crate::read::source), all rows are locked before any is written.
-//! Their keys are sorted into the order of locks, and the old rows that the owners answer are sorted
-//! back into the plan's order, where they meet the values from the plan. All of that goes to files
-//! when the budget has no room for it.
+//! Their keys are sorted into the order of locks, and the old rows that the owners answer are
+//! sorted back into the plan's order, where they meet the values from the plan. All of that goes to
+//! files when the budget has no room for it.
 //!
 //! A row is locked FOR UPDATE if it is deleted or the plan changes a unique key of it. Otherwise
 //! others may go on to reference it, until a trigger or a generated column changes such a key after

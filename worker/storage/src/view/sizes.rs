@@ -67,8 +67,8 @@ impl View {
         Ok(bytes + runs.stored_bytes(range.keys()).map_err(base.error())?)
     }
 
-    /// Visits a sample of the committed rows of a range, in the order of their keys. It has each row
-    /// of the memtables.
+    /// Visits a sample of the committed rows of a range, in the order of their keys. It has each
+    /// row of the memtables.
     pub fn sample(
         &self,
         range: ScanRange<'_>,
@@ -80,7 +80,7 @@ impl View {
         let mut merge = Merge::of_memory(&self.layers, range)?;
         let mut reader = Reader::new(&self.transactions, Timestamp::MAX, None);
         while !merge.is_empty() && merge.next_key()? {
-            // A settled sample counts even if its key has been written since: it may be a whole sum.
+            // A settled sample counts even if its key was written since: it may be a whole sum.
             let is_due = |Sample { key, row, .. }: &Sample| match (**key).cmp(merge.key()) {
                 Ordering::Equal => row.is_some(),
                 order => order.is_lt(),

@@ -1,5 +1,5 @@
-//! Estimates and samples of a range of keys, and the keys that a scan with bounds must read. None of
-//! them reads more than a few blocks of a file.
+//! Estimates and samples of a range of keys, and the keys that a scan with bounds must read. None
+//! of them reads more than a few blocks of a file.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! The rows that a referential action changes: all are found and locked before the first is changed.
+//! The rows that a referential action changes: all are found and locked before any is changed.
 
 use std::collections::HashMap;
 use std::sync::Arc;

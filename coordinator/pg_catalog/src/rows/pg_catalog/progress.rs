@@ -1,5 +1,5 @@
-//! The long commands of all coordinators. As in PostgreSQL, their details are for those who have the
-//! privileges of the session's role or of `pg_read_all_stats`.
+//! The long commands of all coordinators. As in PostgreSQL, their details are for those who have
+//! the privileges of the session's role or of `pg_read_all_stats`.
 
 use common::datum::Datum;
 use futures::FutureExt;
