@@ -234,7 +234,7 @@ async fn convert(
     .await
 }
 
-/// The default of a column whose type changes. It keeps its value: it is cast from the old type.
+/// The default of a column whose type changes: cast from its own type, or else from the old one.
 fn converted_default(
     context: &DdlContext,
     column: &Column,
@@ -245,7 +245,10 @@ fn converted_default(
     };
     let (tree, reader) = (Expr::stored(default), context.settings.for_definition());
     let typed = tree.clone().cast(type_name::name_of(column.ty)?);
-    if compiler::bind_expression(&typed, &[], ty, &reader).is_err() {
+    // A string in a text has no type of its own.
+    let is_string = default.is_text() && unresolved(default, &reader)?.as_string().is_some();
+    let fits = !is_string && compiler::bind_expression(&tree, &[], ty, &reader).is_ok();
+    if !fits && compiler::bind_expression(&typed, &[], ty, &reader).is_err() {
         let name = &column.name;
         let message =
             format!("default for column \"{name}\" cannot be cast automatically to type {ty}");
@@ -253,9 +256,7 @@ fn converted_default(
     }
     let keeps_type =
         ty.without_typmod() == column.ty.without_typmod() && ty.scalar != Scalar::Interval;
-    // A string in a text has no type of its own.
-    let is_string = default.is_text() && unresolved(default, &reader)?.as_string().is_some();
-    if keeps_type || !is_string && compiler::bind_expression(&tree, &[], ty, &reader).is_ok() {
+    if keeps_type || fits {
         return Ok(Some(default.clone()));
     }
     to_store(&typed, &[], None, &reader).map(Some)
