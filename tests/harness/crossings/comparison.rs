@@ -14,7 +14,7 @@ use super::history::{
 };
 use super::quirks::{
     has_two_faults, is_needless_row_lock, is_own_limit, is_row_error, shares_key_after_wait,
-    shows_rewrite,
+    shows_rewrite, takes_snapshot_in_vain,
 };
 use super::refusals::Refusals;
 use super::script::Step;
@@ -236,6 +236,11 @@ impl Comparison<'_> {
                 "other rows".to_owned()
             }
             (Ok(_), Ok(_)) => return Verdict::Equal,
+            (Err(one), Err(other))
+                if one.code == other.code && takes_snapshot_in_vain(self.history, at, one) =>
+            {
+                return Verdict::Open;
+            }
             (Err(one), Err(other)) if one.code == other.code || one.code == "0A000" => {
                 return Verdict::Equal;
             }

@@ -1,7 +1,7 @@
 //! PostgreSQL's errors, locks and results that follow only from its implementation. The comparison
 //! ends at them, or accepts the difference.
 
-use super::history::{Event, History, Wait, open_steps};
+use super::history::{Event, History, Isolation, Wait, open_steps};
 use super::script::Step;
 use crate::client::{Answer, Report};
 
@@ -17,6 +17,21 @@ pub(super) fn shares_key_after_wait(history: &History, event: &Event) -> bool {
         && others.iter().any(|it| it.sql.contains("FOR UPDATE") || it.sql.contains("DO UPDATE"))
 }
 
+/// Whether a block goes on after its first statement could not be planned. There that statement has
+/// taken the block's snapshot, and in Partita the next one does.
+pub(super) fn takes_snapshot_in_vain(history: &History, at: usize, report: &Report) -> bool {
+    let event = &history.events[at];
+    let is_own = |it: &&Event| it.step.session == event.step.session;
+    let earlier = history.events[..at].iter().rev().filter(is_own);
+    let mut block = earlier.take_while(|it| it.status != 'I');
+    let next = history.events[at + 1..].iter().find(is_own);
+    event.isolation != Isolation::ReadCommitted
+        && history.has_several_sessions()
+        && ["0A", "42"].iter().any(|class| report.code.starts_with(class))
+        && next.is_some_and(|it| it.status == 'T')
+        && block.all(|it| it.step.is_control())
+}
+
 /// Whether PostgreSQL's error follows from its implementation, so that a step may succeed
 /// elsewhere. A write conflict may also be reported later, as long as the step does not last.
 pub(super) fn is_own_limit(history: &History, at: usize, report: &Report) -> bool {
@@ -27,6 +42,10 @@ pub(super) fn is_own_limit(history: &History, at: usize, report: &Report) -> boo
     match report.code.as_str() {
         // An update under FOR UPDATE counts there as one of the key, whatever it has changed.
         "40001" if texts.any(|text| text.contains("FOR KEY SHARE")) => true,
+        // NaN has a sign there, so its other spelling cascades.
+        "40001" if step.sql.contains("NaN") && has_run("'-NaN'") && has_run("UPDATE CASCADE") => {
+            true
+        }
         "40001" if report.message.contains("due to concurrent") => {
             !history.committed().iter().any(|it| it.events.contains(&at))
         }
@@ -36,6 +55,11 @@ pub(super) fn is_own_limit(history: &History, at: usize, report: &Report) -> boo
         }
         // PL/pgSQL has kept a plan from before the type of a trigger's column changed.
         "42804" => report.message.contains("does not match that when preparing the plan"),
+        // It checks the bound of the named table before a trigger of a partition can drop the row.
+        "23514" if report.message.ends_with("violates partition constraint") => {
+            let outcome = history.events[at].outcome.as_ref();
+            has_run(" BEFORE ") && outcome.is_ok_and(|answer| answer.tag == "INSERT 0 0")
+        }
         // A bound is a constant of the key's domain, and Partita's is one of the base type.
         "23514" => step.sql.contains("FOR VALUES") && report.message.contains("for domain"),
         // PostgreSQL stops at the first arbiter that has a conflict, and has its own order.
