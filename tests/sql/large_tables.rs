@@ -2,11 +2,13 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tests::client::Client;
 use tests::partita::Partita;
+use tests::wait;
 
+const LIMIT: Duration = Duration::from_secs(60);
 const ROWS: u32 = 300_000;
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, at timestamp, price numeric(9, 2), n \
                      int) WITH (partitions = 1)";
@@ -63,16 +65,12 @@ fn sizes_and_scans_by_bounds_follow_the_changes() {
     let distinct = number(&mut client, "SELECT n_distinct FROM pg_stats WHERE attname = 'price'");
     assert!(distinct < -0.95, "{distinct}");
     // While the rows are being rewritten as columns, the disk has both files.
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
+    let agrees = wait::until(LIMIT, || {
         let size = number(&mut client, "SELECT pg_relation_size('t')");
         let on_disk = bytes_of_table_files(directory.path()) as f64;
-        if (size / on_disk - 1.0).abs() < 0.1 {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{size} bytes, but {on_disk} on disk");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+        ((size / on_disk - 1.0).abs() < 0.1).then_some(())
+    });
+    assert!(agrees.is_some(), "the size is not that of the files");
 
     // One row leaves the range and one enters it, both in blocks whose bounds do not change.
     let set = |id: u32, like| format!("UPDATE t SET (at, price, n) = ({like}) WHERE id = {id}");
@@ -109,10 +107,10 @@ fn a_sampled_count_is_corrected_when_the_dead_versions_have_gone() {
 
     let partita = Partita::start(directory.path(), 1).unwrap();
     let mut client = Client::connect(partita.address()).unwrap();
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while number(&mut client, "SELECT reltuples FROM pg_class WHERE relname = 't'") != 300.0 {
-        assert!(Instant::now() < deadline, "the count stays wrong");
+    let is_corrected = wait::until(LIMIT, || {
+        let count = number(&mut client, "SELECT reltuples FROM pg_class WHERE relname = 't'");
         client.execute("VACUUM FULL t").unwrap();
-        std::thread::sleep(Duration::from_millis(500));
-    }
+        (count == 300.0).then_some(())
+    });
+    assert!(is_corrected.is_some(), "the count stays wrong");
 }

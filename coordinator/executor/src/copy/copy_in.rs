@@ -21,6 +21,7 @@ use schema::privileges::{check_expression, refused_in_tables};
 use schema::target_table::{TargetTable, check_domain, guard};
 use syntax::ast;
 use syntax::statement::copy::{Copy, CopyRows};
+use types::copy::CopyOptions;
 use types::copy::{CopyFormat, CopyReader, CopyRow};
 use types::format_settings::FormatSettings;
 use types::system::object_names::{self, ObjectNames};
@@ -149,18 +150,7 @@ fn compile(session: &mut SessionState, copy: &Copy, table: CopyTable) -> Result<
     let settings = session.expression_settings();
     let lookup: Arc<dyn CatalogLookup> = session.catalog_lookup(&session.view());
     let fields = fields(&table);
-    let names: Vec<&str> = fields.iter().map(|(name, _)| name.as_str()).collect();
-    let all_columns: Vec<&str> =
-        table.relation.columns.iter().map(|column| column.name.as_str()).collect();
-    let shape = CopyShape {
-        relation: &table.relation.name,
-        columns: &names,
-        all_columns: &all_columns,
-        is_from: true,
-        client_encoding: session.settings.client_encoding(),
-    };
-
-    let mut options = copy_options(&copy.options, &shape)?;
+    let mut options = options_of(session, copy, &table, &fields)?;
     let (format, skipped) = (options.format, skipped_rows(&copy.options)?);
     let condition = copy
         .condition
@@ -221,6 +211,25 @@ fn compile(session: &mut SessionState, copy: &Copy, table: CopyTable) -> Result<
         written,
         has_begun: false,
     })
+}
+
+fn options_of(
+    session: &SessionState,
+    copy: &Copy,
+    table: &CopyTable,
+    fields: &[(String, SqlType)],
+) -> Result<CopyOptions, Report> {
+    let names: Vec<&str> = fields.iter().map(|(name, _)| name.as_str()).collect();
+    let all_columns: Vec<&str> =
+        table.relation.columns.iter().map(|column| column.name.as_str()).collect();
+    let shape = CopyShape {
+        relation: &table.relation.name,
+        columns: &names,
+        all_columns: &all_columns,
+        is_from: true,
+        client_encoding: session.settings.client_encoding(),
+    };
+    copy_options(&copy.options, &shape)
 }
 
 /// 42501 for a function that the rows would pass through and the role may not execute.
