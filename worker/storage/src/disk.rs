@@ -8,7 +8,8 @@ use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use common::tasks;
 
@@ -21,6 +22,9 @@ pub(crate) use read_only::ReadOnlyDisk;
 /// Only the owner may use the directories and files that are created.
 const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
+/// How many more reads may hand their thread off now. Each makes a further thread run statements,
+/// and a thread's heap takes some megabytes.
+static HANDOFFS: LazyLock<AtomicUsize> = LazyLock::new(|| AtomicUsize::new(2 * tasks::threads()));
 /// Zeros are written in pieces of this size.
 const ZEROS_BYTES: u64 = 1 << 20;
 /// The unit in which the operating system counts a file's blocks.
@@ -125,14 +129,21 @@ fn read_cached(_: &File, _: &mut [u8], _: u64) -> Option<usize> {
 
 impl DiskFile for File {
     /// Short reads run on the runtime's threads. One that must wait for the disk hands the thread's
-    /// other tasks to another thread, so any number of them can be in flight.
+    /// other tasks to another thread, so more of them can be in flight than there are cores.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let cached = match read_cached(self, buffer, offset) {
             Some(bytes) if bytes == buffer.len() => return Ok(()),
             cached => cached.filter(|_| tasks::may_block_here()),
         };
         let Some(bytes) = cached else { return self.read_exact_at(buffer, offset) };
-        tasks::block_here(|| self.read_exact_at(&mut buffer[bytes..], offset + bytes as u64))
+        let mut read = || self.read_exact_at(&mut buffer[bytes..], offset + bytes as u64);
+        let take = |left: usize| left.checked_sub(1);
+        if HANDOFFS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_err() {
+            return read();
+        }
+        let outcome = tasks::block_here(read);
+        HANDOFFS.fetch_add(1, Ordering::Relaxed);
+        outcome
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
