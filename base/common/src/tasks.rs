@@ -38,8 +38,10 @@ pub fn set_threads(count: usize) {
 
 /// How many threads this process divides its work among: by default, one for each core.
 pub fn threads() -> usize {
+    // Statements ask for this, and counting the cores reads the control group's files.
+    static CORES: OnceLock<usize> = OnceLock::new();
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);
-    THREADS.get().copied().unwrap_or_else(cores)
+    *THREADS.get().unwrap_or_else(|| CORES.get_or_init(cores))
 }
 
 /// The settings of a runtime that statements can run on; `name` is that of its threads.
