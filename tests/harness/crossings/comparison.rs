@@ -13,8 +13,8 @@ use super::history::{
     Event, History, Isolation, Transaction, Wait, comparable_rows, open_steps, shown,
 };
 use super::quirks::{
-    has_two_faults, is_needless_row_lock, is_own_limit, is_row_error, shares_key_after_wait,
-    shows_rewrite, takes_snapshot_in_vain,
+    adopts_immediate_key, fails_twice_at_commit, has_two_faults, is_needless_row_lock,
+    is_own_limit, is_row_error, shares_key_after_wait, shows_rewrite, takes_snapshot_in_vain,
 };
 use super::refusals::Refusals;
 use super::script::Step;
@@ -105,6 +105,7 @@ impl Comparison<'_> {
             // PostgreSQL's rewrites hide the rows from older snapshots.
             if event.step.has("no:comparison")
                 || event.is_beside_snapshot && shows_rewrite(&events[..=at])
+                || adopts_immediate_key(&events[..=at])
             {
                 end = end.min(event.begun);
             }
@@ -247,6 +248,9 @@ impl Comparison<'_> {
             // The servers look at different moments whether a table is in use.
             (Err(_), Err(other)) if other.code == "55006" => return Verdict::Equal,
             (Err(one), Err(other)) if has_two_faults(&event.step, [one, other]) => {
+                return Verdict::Equal;
+            }
+            (Err(one), Err(other)) if fails_twice_at_commit(self.history, one, other) => {
                 return Verdict::Equal;
             }
             // PostgreSQL looks for the arbiter only when it plans the statement.

@@ -156,3 +156,24 @@ pub(super) fn has_two_faults(step: &Step, reports: [&Report; 2]) -> bool {
     step.has("ddl") && reports.into_iter().any(is_row_error)
         || step.changes_type() && reports.into_iter().all(is_mistyped)
 }
+
+/// Whether the last of these events adds a deferrable key to a table whose partition may have the
+/// same key already. PostgreSQL adopts that one, although it cannot be deferred.
+pub(super) fn adopts_immediate_key(events: &[Event]) -> bool {
+    let Some((last, earlier)) = events.split_last() else { return false };
+    let adds = |it: &Event, words: &[&str]| {
+        it.outcome.is_ok() && words.iter().all(|word| it.step.sql.contains(word))
+    };
+    adds(last, &["ALTER TABLE", " UNIQUE ", "r)", " DEFERRABLE"])
+        && earlier.iter().any(|it| adds(it, &["_1 ADD UNIQUE"]))
+}
+
+/// Whether a deferred key is violated, and a deferred trigger fails too. PostgreSQL checks the key
+/// first if its name sorts first, and Partita checks it last.
+pub(super) fn fails_twice_at_commit(history: &History, expected: &Report, found: &Report) -> bool {
+    let has_run = |words| history.events.iter().any(|it| it.step.sql.contains(words));
+    matches!(expected.code.as_str(), "23505" | "23P01")
+        && expected.context.is_none()
+        && found.context.is_some()
+        && has_run("CREATE CONSTRAINT TRIGGER")
+}
