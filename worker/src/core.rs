@@ -26,6 +26,7 @@ use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
 use crate::locks::advisory_clients::AdvisoryClients;
 use crate::locks::advisory_holders::Advisory;
+use crate::locks::past_holders::PastHolders;
 use crate::locks::writers::Writers;
 use crate::maintenance::activity::Activity;
 use crate::read::reference_copies::ReferenceCopies;
@@ -54,6 +55,7 @@ pub(crate) struct Core {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) pipeline: Pipeline,
     pub(crate) locks: Arc<LockTable>,
+    pub(crate) past_holders: PastHolders,
     pub(crate) writers: Arc<Writers>,
     pub(crate) participants: Participants,
     pub(crate) closing: Closing,

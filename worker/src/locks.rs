@@ -3,8 +3,8 @@
 //!
 //! State: this file has the lock table, built from [`shard`] and [`entry`]. [`held`] is one owner's
 //! set of locks, [`writers`] tracks who writes each table, [`announcement`] marks a table that is
-//! being locked, [`advisory_holders`] lists the sessions with advisory locks, and
-//! [`advisory_clients`] their coordinators.
+//! being locked, [`past_holders`] has what its committed holders did, [`advisory_holders`] lists
+//! the sessions with advisory locks, and [`advisory_clients`] their coordinators.
 //! [`early_release`], [`implicit`] and [`spilled`] are the exceptions to the first invariant below.
 //!
 //! Operations: [`tables`] (LOCK TABLE), [`advisory`] and [`deadlocks`]. Row locks are
@@ -45,6 +45,7 @@ pub(crate) mod early_release;
 mod entry;
 mod held;
 mod implicit;
+pub(crate) mod past_holders;
 mod shard;
 mod spilled;
 pub(crate) mod tables;

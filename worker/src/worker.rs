@@ -48,6 +48,7 @@ use crate::index::watermarks::Marks;
 use crate::locks::LockTable;
 use crate::locks::advisory_clients::AdvisoryClients;
 use crate::locks::advisory_holders::Advisory;
+use crate::locks::past_holders::PastHolders;
 use crate::read::scan::StorageScan;
 use crate::sizes::Sizes;
 use crate::txn::closing::Closing;
@@ -186,6 +187,7 @@ impl Worker {
             clock,
             pipeline,
             locks,
+            past_holders: PastHolders::default(),
             writers: Arc::default(),
             participants,
             advisory: Advisory::default(),

@@ -5,7 +5,7 @@
 //! that commits by itself, or as itself (advisory locks), at several workers at once. Whoever waits
 //! sends its session's number with the request ([`LockWait::session`]).
 
-use common::ids::{Oid, RelationId, TransactionId};
+use common::ids::{Oid, RelationId, Timestamp, TransactionId};
 use serde::{Deserialize, Serialize};
 
 /// What a holder keeps others from. Rows have the first four, in increasing strength; tables have
@@ -205,6 +205,10 @@ pub struct LockWait {
     /// lock before it binds a statement and reads its rows. An older worker goes on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restarts: bool,
+    /// The snapshot that the statement has taken for itself. Under `restarts`, it is also refused
+    /// if a holder of the table's lock has committed after this snapshot, or after its binding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_at: Option<Timestamp>,
 }
 
 impl LockWait {
@@ -217,7 +221,7 @@ impl LockWait {
 
     /// Nobody's wait.
     pub const fn new(limit: WaitLimit) -> Self {
-        Self { limit, session: 0, deadlock_ms: Self::DEADLOCK_MS, restarts: false }
+        Self { limit, session: 0, deadlock_ms: Self::DEADLOCK_MS, restarts: false, read_at: None }
     }
 
     /// The same session's wait with another limit.

@@ -194,6 +194,7 @@ impl Running {
             }
             let attempt = &mut session.statement.attempt;
             attempt.is_void = false;
+            attempt.read_at.take();
             attempt.goes_on = attempts >= SHORT_ATTEMPTS && self.prepared.bound.calls_routines;
             result = run(session, &self.prepared, &self.parameters, self.origin).await;
         }

@@ -7,7 +7,8 @@
 //! 1. Who locks the table announces it ([`super::LockTable::announce_table`]). From now on every
 //!    writer, and everybody who locks rows, takes ROW EXCLUSIVE or ROW SHARE on the table too
 //!    ([`Core::enter_table`]), and so waits in the same queue as everybody else. A writer that has
-//!    waited may have to begin again ([`LockWait::restarts`]).
+//!    waited may have to begin again ([`LockWait::restarts`]), and so may one that arrives just
+//!    after the holder's commit ([`super::past_holders`]).
 //! 2. It enters ROW SHARE for those who have locked rows before, and takes its own mode in the lock
 //!    table.
 //! 3. A mode that no writer may be beside waits for the writers that were there before the
@@ -33,6 +34,7 @@ use tokio::time::Instant;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::locks::announcement::AnnouncedTable;
+use crate::locks::past_holders::Work;
 use crate::locks::writers::Writing;
 use crate::locks::{Held, LockKey, Owner};
 use crate::txn::participants::Participant;
@@ -173,6 +175,36 @@ impl Core {
         if wait.restarts { Err(WorkerError::TableWaited) } else { Ok(()) }
     }
 
+    /// Whether a statement that has entered a table must begin again, because a holder of its lock
+    /// has committed since the statement began.
+    pub(crate) fn has_missed_holder(
+        &self,
+        wanted: (RelationId, LockMode),
+        version: CatalogVersion,
+        wait: LockWait,
+    ) -> bool {
+        wait.restarts && self.past_holders.is_missed(wanted, version, wait.read_at)
+    }
+
+    /// Refuses such a statement. It gets the lock first, so that its next attempt misses nobody.
+    pub(crate) async fn refuse_after_holder(
+        &self,
+        (relation, mode): (RelationId, LockMode),
+        held: &mut Held,
+        wait: LockWait,
+    ) -> WorkerError {
+        let queued = Box::pin(self.queue_for_table(relation, mode, held, wait)).await;
+        queued.err().unwrap_or(WorkerError::TableWaited)
+    }
+
+    /// Notes the work of a committing transaction for the tables that it has locked.
+    pub(crate) fn note_holder(&self, participant: &Participant, work: Work) {
+        for table in participant.with_explicit_locks(|locks| locks.tables()) {
+            let state = self.cache.peek();
+            self.past_holders.note(table, work, |it| state.partition_map(it).is_some());
+        }
+    }
+
     /// Waits for whoever keeps readers from a table. A snapshot from before that may be too old for
     /// what the reader expects to see.
     pub(crate) async fn enter_to_read(
@@ -270,6 +302,12 @@ impl Core {
             let newest = self.cache.peek();
             for part in writes {
                 self.check_writable(&newest, part.relation, part.partition)?;
+            }
+            drop(newest);
+            let mut wanted = writes.iter().map(|part| (part.relation, LockMode::RowExclusive));
+            if let Some(missed) = wanted.find(|it| self.has_missed_holder(*it, version, wait)) {
+                drop(writing);
+                return Err(self.refuse_after_holder(missed, held, wait).await);
             }
             return Ok((state, writing));
         }

@@ -148,6 +148,15 @@ impl ExplicitLocks {
         })
     }
 
+    /// The tables that it has locked, with the modes.
+    pub(crate) fn tables(&self) -> Vec<(RelationId, LockMode)> {
+        let table = |(_, lock): &(u32, Lock)| match lock {
+            Lock::Table { relation, mode, .. } => Some((*relation, *mode)),
+            Lock::Rows { .. } => None,
+        };
+        self.locks.iter().filter_map(table).collect()
+    }
+
     /// Takes them all again. Answers the tables, which stay announced as long as they are locked.
     pub(crate) fn retake(&self, table: &Arc<LockTable>, held: &mut Held) -> Vec<AnnouncedTable> {
         let (mut tables, mut has_all) = (Vec::new(), true);

@@ -19,7 +19,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::ids::{GroupId, IdMap, IdSet, PartitionId, RelationId, Timestamp, TransactionId};
+use common::ids::{
+    CatalogVersion, GroupId, IdMap, IdSet, PartitionId, RelationId, Timestamp, TransactionId,
+};
 use common::tasks::Flag;
 use parking_lot::Mutex;
 use rpc::locks::LockMode;
@@ -82,6 +84,8 @@ struct TransactionResources {
     /// Something of it is in the log.
     has_written: bool,
     participants: Vec<GroupId>,
+    /// No earlier catalog version has the schema changes that it commits.
+    schema: CatalogVersion,
     /// The partitions that it has used, which stay in this group until it ends.
     partitions: BTreeSet<PartitionId>,
 }
@@ -138,6 +142,7 @@ impl Participant {
             heard: now,
             has_written: false,
             participants: Vec::new(),
+            schema: CatalogVersion::default(),
             partitions: BTreeSet::new(),
         };
         Self {
@@ -362,6 +367,14 @@ impl Participant {
     pub(crate) fn others(&self, me: GroupId) -> Vec<GroupId> {
         let is_other = |group: &GroupId| ![me, GroupId::CATALOG].contains(group);
         self.resources.lock().participants.iter().copied().filter(is_other).collect()
+    }
+
+    pub(crate) fn schema(&self) -> CatalogVersion {
+        self.resources.lock().schema
+    }
+
+    pub(crate) fn set_schema(&self, version: CatalogVersion) {
+        self.resources.lock().schema = version;
     }
 
     pub(crate) fn set_participants(&self, participants: Vec<GroupId>) {

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use common::fail_point;
-use common::ids::{CatalogVersion, RelationId, ShardId, Timestamp, TransactionId};
+use common::ids::{CatalogVersion, GroupId, RelationId, ShardId, Timestamp, TransactionId};
 use rpc::locks::LockWait;
 use rpc::worker_api::{
     CommitRequest, CommitResponse, Outcome, PartitionRef, PartitionWrites, PrepareRequest,
@@ -18,6 +18,7 @@ use tokio::sync::OwnedMutexGuard;
 use crate::commit::{Job, STAMP};
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
+use crate::locks::past_holders::Work;
 use crate::locks::{Held, Owner};
 use crate::txn::dependencies::updates_in;
 use crate::txn::participants::{Participant, Phase, unless_aborted};
@@ -152,6 +153,9 @@ impl Core {
                 true => self.confirmed_timestamp().await?,
                 false => self.pipeline.confirm().await.map(|()| Timestamp(id.0))?,
             };
+            // The holder of a schema change lets go with the version that has the change.
+            let schema = request.catalog_version;
+            self.note_holder(&participant, Work { schema, ..Work::default() });
             self.participants.end(&participant, Outcome::Committed(at));
             return Ok(CommitResponse::Committed(at));
         } else {
@@ -236,6 +240,10 @@ impl Core {
         participant.add_sizes(Timestamp::MAX, std::mem::take(&mut plan.sizes));
         let mut frame = provisional(&participant, plan);
         let (transaction, participants) = (request.transaction, request.participants);
+        if participants.contains(&GroupId::CATALOG) {
+            // Its schema changes are made after all prepares, so in a later version than this one.
+            participant.set_schema(CatalogVersion(self.cache.peek().version().0 + 1));
+        }
         participant.set_participants(participants.clone());
         frame.extend(participant.with_explicit_locks(|locks| locks.save(transaction))?);
         frame.push((TRANSACTIONS_SHARD, Record::Prepare { transaction, at: STAMP, participants }));
@@ -490,6 +498,9 @@ impl Core {
     }
 
     fn end(&self, participant: &Participant, outcome: Outcome) {
+        if let Outcome::Committed(rows) = outcome {
+            self.note_holder(participant, Work { rows, schema: participant.schema() });
+        }
         let sizes = self.participants.end(participant, outcome);
         if let Outcome::Committed(at) = outcome {
             self.sizes.add(at, &sizes);

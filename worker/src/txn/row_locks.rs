@@ -125,6 +125,10 @@ impl Core {
     ) -> Result<Vec<bool>> {
         let key_of = |key: &Bytes| LockKey::row(request.relation, key.clone());
         self.enter_table(request.relation, LockMode::RowShare, held, request.wait).await?;
+        let table = (request.relation, LockMode::RowShare);
+        if self.has_missed_holder(table, request.catalog_version, request.wait) {
+            return Err(self.refuse_after_holder(table, held, request.wait).await);
+        }
         if let [only] = &request.keys[..]
             && request.rows_max.is_none()
             && held.take_free_row(request.relation, only, request.mode)

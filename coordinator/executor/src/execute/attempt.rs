@@ -5,11 +5,11 @@
 //! undoes all that the attempt has done ([`super::start`]), and makes another one at a new
 //! snapshot. The locks stay, so the rows that were locked cannot change again, and this ends.
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use catalog::objects::routines::Volatility;
 use common::error::Report;
-use common::ids::CatalogVersion;
+use common::ids::{CatalogVersion, Timestamp};
 use compiler::bound::BoundStatement;
 use parking_lot::Mutex;
 use planner::StatementRows;
@@ -55,6 +55,8 @@ pub(crate) struct Attempt {
     pub owns_block: bool,
     /// See [`rpc::locks::LockWait::restarts`].
     pub restarts: bool,
+    /// See [`rpc::locks::LockWait::read_at`].
+    pub read_at: OnceLock<Timestamp>,
 }
 
 /// A snapshot, and the transaction's writes that are seen with it.

@@ -162,6 +162,7 @@ pub(crate) async fn read_context(
         Some(_) => coordinator.timestamp().await?,
         None => coordinator.statement_timestamp().await?,
     };
+    session.statement.attempt.read_at.get_or_init(|| at);
     Ok((coordinator.snapshots.keep(at), session.reading(catalog_version, ReadAt::Snapshot(at))))
 }
 

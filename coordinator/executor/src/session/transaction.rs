@@ -305,6 +305,7 @@ impl SessionState {
             session: self.connected.pid,
             deadlock_ms: timeouts.deadlock.map_or(LockWait::DEADLOCK_MS, millis),
             restarts: self.statement.attempt.restarts,
+            read_at: self.statement.attempt.read_at.get().copied(),
         }
     }
 

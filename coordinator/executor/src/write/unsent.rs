@@ -11,12 +11,12 @@
 //! In the other direction, the statement writes no row that a function has written since the
 //! snapshot ([`Unsent::require_unchanged`]).
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{Oid, Timestamp};
 use common::sqlstate::SqlState;
 use compiler::bound::BoundStatement;
 use parking_lot::Mutex;
@@ -61,8 +61,8 @@ struct Batch {
     /// How many calls and savepoints the session is in, outside of the statement's functions.
     depth: usize,
     savepoints: usize,
-    /// The statement's [`rpc::locks::LockWait::restarts`].
-    restarts: bool,
+    /// The statement's [`rpc::locks::LockWait::restarts`] and its `read_at`.
+    restarts: (bool, OnceLock<Timestamp>),
     /// Of the rows that a function has sent: they belong to the statement.
     events: Vec<RowEvent>,
     /// Why a function could not send them.
@@ -80,14 +80,15 @@ struct PartWrites {
 impl Unsent {
     /// An empty batch for these tables, which is lent to the session until it is dropped.
     pub(crate) fn new(session: &mut SessionState, targets: &Arc<TargetTree>) -> Self {
-        let watch = session.statement.attempt.watch.upgrade();
+        let attempt = &session.statement.attempt;
+        let watch = attempt.watch.upgrade();
         let batch = Arc::new(Mutex::new(Batch {
             earlier: Vec::new(),
             current: PartWrites::new(targets),
             watch: watch.clone(),
             depth: session.calls.depth(),
             savepoints: session.transaction.savepoints(),
-            restarts: session.statement.attempt.restarts,
+            restarts: (attempt.restarts, attempt.read_at.clone()),
             events: Vec::new(),
             failure: None,
         }));
@@ -419,12 +420,14 @@ impl SessionState {
     async fn send_lent(&mut self, batch: &Mutex<Batch>) -> Result<(), Report> {
         let (parts, watch, savepoints, restarts) = {
             let mut batch = batch.lock();
-            (batch.take(), batch.watch.clone(), batch.savepoints, batch.restarts)
+            (batch.take(), batch.watch.clone(), batch.savepoints, batch.restarts.clone())
         };
         let of_function = std::mem::take(&mut self.statement.row_events);
-        let restarts = std::mem::replace(&mut self.statement.attempt.restarts, restarts);
+        let attempt = &mut self.statement.attempt;
+        let own = (attempt.restarts, std::mem::take(&mut attempt.read_at));
+        (attempt.restarts, attempt.read_at) = restarts;
         let sent = send(self, None, parts, watch.as_deref()).await;
-        self.statement.attempt.restarts = restarts;
+        (self.statement.attempt.restarts, self.statement.attempt.read_at) = own;
         let events = std::mem::replace(&mut self.statement.row_events, of_function);
         self.transaction.advance_savepoints(savepoints);
         let mut batch = batch.lock();

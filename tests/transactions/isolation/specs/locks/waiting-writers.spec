@@ -25,6 +25,8 @@ step redirect { CREATE OR REPLACE VIEW inbox AS TABLE archive; }
 step scale { CREATE OR REPLACE FUNCTION scaled() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.n := NEW.n * 100; RETURN NEW; END'; }
 step revoke { REVOKE INSERT ON ticket FROM iso_porter; }
 step commit { COMMIT; }
+step shut { SELECT pg_advisory_lock(1); }
+step admit { SELECT pg_advisory_unlock(1); }
 
 session s2
 step begin { BEGIN; }
@@ -39,6 +41,10 @@ step open { BEGIN; DECLARE c CURSOR FOR SELECT * FROM ticket; FETCH c; }
 step current { DELETE FROM ticket WHERE CURRENT OF c; }
 step by_view { INSERT INTO inbox VALUES (7, true); }
 step store { INSERT INTO archive VALUES (7, true); }
+step slow_next { INSERT INTO ticket SELECT max(n) + 1, false FROM ticket, pg_advisory_xact_lock(1); }
+step slow_close { UPDATE ticket SET is_open = false FROM pg_advisory_xact_lock(1); }
+step slow_hold { SELECT t.* FROM ticket t, pg_advisory_xact_lock(1) ORDER BY n FOR UPDATE OF t; }
+step slow_by_view { INSERT INTO inbox SELECT 7, true FROM pg_advisory_xact_lock(1); }
 step become { SET ROLE iso_porter; }
 step plain { INSERT INTO ticket VALUES (7, true); }
 step leave { RESET ROLE; }
@@ -59,3 +65,10 @@ permutation exclude add hold commit
 permutation lock open current commit end
 permutation lock add redirect by_view commit
 permutation become lock add revoke plain commit leave
+
+# The holder commits before the statement's first row arrives.
+permutation shut lock add slow_next commit admit
+permutation shut lock add slow_close commit admit
+permutation shut exclude add slow_hold commit admit
+permutation shut lock redirect slow_by_view commit admit
+permutation shut lock add redirect slow_by_view commit admit
