@@ -6,7 +6,8 @@
 //! for a lock is noted as `<waiting …>`, and its result appears where it arrived.
 //!
 //! On PostgreSQL, whether a step waits is asked of the server. Elsewhere the expected file says
-//! which steps wait: such a step must not end within [`WAITS`], every other one must end.
+//! which steps wait: such a step must not end within [`WAITS`], nor before the server reports its
+//! wait. Every other one must end.
 
 pub mod spec;
 
@@ -23,6 +24,8 @@ use crate::wait;
 
 /// A step that waits is watched for this long.
 const WAITS: Duration = Duration::from_millis(150);
+/// A slow step gets this long to reach its lock. Some waits are never reported.
+const ARRIVES: Duration = Duration::from_secs(2);
 /// A step that does not wait ends within this time.
 const ENDS: Duration = Duration::from_secs(20);
 const WAITING: &str = " <waiting ...>";
@@ -82,18 +85,17 @@ type Outcome = Result<Vec<Answer>, ClientError>;
 struct Worker {
     send: Sender<String>,
     receive: Receiver<Outcome>,
-    /// The server's process, where it is known.
-    pid: Option<String>,
+    /// The server's process.
+    pid: String,
     /// The step that is not answered.
     running: Option<String>,
     failed: bool,
 }
 
 impl Worker {
-    fn start(address: &Address, asks_for_pid: bool) -> Self {
+    fn start(address: &Address) -> Self {
         let mut client = Client::connect(address).unwrap();
-        let pid =
-            if asks_for_pid { client.value("SELECT pg_backend_pid()").unwrap() } else { None };
+        let pid = client.value("SELECT pg_backend_pid()").unwrap().unwrap();
         let (send, texts) = channel::<String>();
         let (answer, receive) = channel();
         std::thread::spawn(move || {
@@ -132,11 +134,7 @@ struct Run<'a> {
 impl<'a> Run<'a> {
     fn new(spec: &'a Spec, address: &Address, engine: Engine, level: Option<&'a str>) -> Self {
         let control = Client::connect(address).unwrap();
-        let workers = spec
-            .sessions
-            .iter()
-            .map(|_| Worker::start(address, engine == Engine::Postgresql))
-            .collect();
+        let workers = spec.sessions.iter().map(|_| Worker::start(address)).collect();
         let shows_results = !spec.outcome.iter().any(|name| Some(name.as_str()) == level);
         Self { spec, engine, level, control, workers, shows_results, out: String::new() }
     }
@@ -236,17 +234,22 @@ impl<'a> Run<'a> {
 
     /// The outcome of a session's step, or `None` when it waits for a lock.
     fn until_it_waits(&mut self, session: usize) -> Option<Outcome> {
-        let pid = self.workers[session].pid.clone().expect("a session of PostgreSQL");
+        let found = self.end_or_wait(session, ENDS);
+        found.unwrap_or_else(|| panic!("a step neither ends nor waits:\n{}", self.out))
+    }
+
+    /// The same within a limit.
+    fn end_or_wait(&mut self, session: usize, limit: Duration) -> Option<Option<Outcome>> {
+        let pid = &self.workers[session].pid;
         let sql = format!("SELECT cardinality(pg_blocking_pids({pid})) > 0");
         let (workers, control) = (&self.workers, &mut self.control);
-        let found = wait::until(ENDS, || {
+        wait::until(limit, || {
             if let Some(outcome) = workers[session].end_within(Duration::from_millis(5)) {
                 return Some(Some(outcome));
             }
             let waits = control.value(&sql).unwrap();
             (waits.as_deref() == Some("t")).then_some(None)
-        });
-        found.unwrap_or_else(|| panic!("a step neither ends nor waits:\n{}", self.out))
+        })
     }
 
     /// Takes the steps as the expected file has them.
@@ -265,7 +268,11 @@ impl<'a> Run<'a> {
                 continue;
             }
             let was_begun = matches!(event, Event::Begun { .. });
-            match self.workers[session].end_within(if waits { WAITS } else { ENDS }) {
+            let mut outcome = self.workers[session].end_within(if waits { WAITS } else { ENDS });
+            if waits && outcome.is_none() {
+                outcome = self.end_or_wait(session, ARRIVES).flatten();
+            }
+            match outcome {
                 Some(outcome) => self.answered(session, outcome, !was_begun),
                 None if waits => self.note(name, WAITING),
                 None => self.note(name, " <does not end>"),
