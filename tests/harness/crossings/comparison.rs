@@ -13,8 +13,9 @@ use super::history::{
     Event, History, Isolation, Transaction, Wait, comparable_rows, open_steps, shown,
 };
 use super::quirks::{
-    adopts_immediate_key, fails_twice_at_commit, has_two_faults, is_needless_row_lock,
-    is_own_limit, is_row_error, shares_key_after_wait, shows_rewrite, takes_snapshot_in_vain,
+    adopts_immediate_key, fails_twice_at_commit, fires_between_parts, has_reordered_keys,
+    has_two_faults, is_needless_row_lock, is_own_limit, is_row_error, shares_key_after_wait,
+    shows_rewrite, takes_snapshot_in_vain,
 };
 use super::refusals::Refusals;
 use super::script::Step;
@@ -106,6 +107,7 @@ impl Comparison<'_> {
             if event.step.has("no:comparison")
                 || event.is_beside_snapshot && shows_rewrite(&events[..=at])
                 || adopts_immediate_key(&events[..=at])
+                || fires_between_parts(&events[..=at])
             {
                 end = end.min(event.begun);
             }
@@ -236,9 +238,10 @@ impl Comparison<'_> {
             (Ok(one), Ok(other)) if comparable_rows(one) != comparable_rows(other) => {
                 "other rows".to_owned()
             }
+            (Ok(_), Ok(_)) if takes_snapshot_in_vain(self.history, at) => return Verdict::Open,
             (Ok(_), Ok(_)) => return Verdict::Equal,
             (Err(one), Err(other))
-                if one.code == other.code && takes_snapshot_in_vain(self.history, at, one) =>
+                if one.code == other.code && takes_snapshot_in_vain(self.history, at) =>
             {
                 return Verdict::Open;
             }
@@ -264,6 +267,11 @@ impl Comparison<'_> {
             }
             (Err(report), _) if is_own_limit(self.history, at, report) => return Verdict::Open,
             (Err(report), Ok(_)) | (Ok(_), Err(report)) if is_ordered && is_row_error(report) => {
+                return Verdict::Open;
+            }
+            (Err(report), Ok(_)) | (Ok(_), Err(report))
+                if has_reordered_keys(&self.history.events[..at], report) =>
+            {
                 return Verdict::Open;
             }
             (Err(one), Err(other)) => format!("{} instead of {}", other.code, one.code),

@@ -17,17 +17,21 @@ pub(super) fn shares_key_after_wait(history: &History, event: &Event) -> bool {
         && others.iter().any(|it| it.sql.contains("FOR UPDATE") || it.sql.contains("DO UPDATE"))
 }
 
-/// Whether a block goes on after its first statement could not be planned. There that statement has
-/// taken the block's snapshot, and in Partita the next one does.
-pub(super) fn takes_snapshot_in_vain(history: &History, at: usize, report: &Report) -> bool {
+/// Whether a block goes on after its first statement was a PREPARE, or could not be planned. There
+/// that statement has taken the block's snapshot, and in Partita the next one does.
+pub(super) fn takes_snapshot_in_vain(history: &History, at: usize) -> bool {
     let event = &history.events[at];
     let is_own = |it: &&Event| it.step.session == event.step.session;
     let earlier = history.events[..at].iter().rev().filter(is_own);
     let mut block = earlier.take_while(|it| it.status != 'I');
     let next = history.events[at + 1..].iter().find(is_own);
+    let is_not_run = match &event.outcome {
+        Ok(_) => event.step.sql.starts_with("PREPARE") && event.status == 'T',
+        Err(report) => ["0A", "42"].iter().any(|class| report.code.starts_with(class)),
+    };
     event.isolation != Isolation::ReadCommitted
         && history.has_several_sessions()
-        && ["0A", "42"].iter().any(|class| report.code.starts_with(class))
+        && is_not_run
         && next.is_some_and(|it| it.status == 'T')
         && block.all(|it| it.step.is_control())
 }
@@ -176,4 +180,28 @@ pub(super) fn fails_twice_at_commit(history: &History, expected: &Report, found:
         && expected.context.is_none()
         && found.context.is_some()
         && has_run("CREATE CONSTRAINT TRIGGER")
+}
+
+/// Whether the last of these events may fire a BEFORE trigger of a statement that counts the rows
+/// of an earlier part. PostgreSQL fires it when its own part begins, and Partita before all parts.
+pub(super) fn fires_between_parts(events: &[Event]) -> bool {
+    let Some((last, earlier)) = events.split_last() else { return false };
+    let is_trigger =
+        |it: &Event| [" BEFORE ", " ON c EXECUTE"].iter().all(|words| it.step.sql.contains(words));
+    let changes = |part: &str, table: &str| {
+        let verbs = ["INSERT INTO", "DELETE FROM"];
+        verbs.iter().any(|verb| last.step.sql.contains(&format!("{part} AS ({verb} {table} ")))
+    };
+    changes("one", "p") && changes("two", "c") && earlier.iter().any(is_trigger)
+}
+
+/// Whether a removed parent's children are refused by one key and may be removed by another, after
+/// a type change. PostgreSQL has then added a key again, which puts it behind the others.
+pub(super) fn has_reordered_keys(earlier: &[Event], report: &Report) -> bool {
+    let done = || earlier.iter().filter(|it| it.outcome.is_ok()).map(|it| &it.step);
+    report.code == "23503"
+        && report.message.starts_with("update or delete")
+        && done().any(Step::changes_type)
+        && done().filter(|it| it.sql.contains("REFERENCES")).count() > 1
+        && done().any(|it| it.sql.contains("ON DELETE") || it.sql.contains("ON UPDATE"))
 }

@@ -31,6 +31,9 @@ impl Refusals {
                 event.step.sql.contains("CURRENT OF")
                     || event.wait == Wait::Blocked && event.step.has("true")
             }
+            "40001" if report.message.contains("change of partitioned table") => {
+                event.wait == Wait::Blocked && event.step.has("true")
+            }
             // A cursor of PostgreSQL uses only the partitions that it scans, and not their table.
             "55006" if report.message.contains("active queries") => ["DECLARE u", "declarative"]
                 .iter()
