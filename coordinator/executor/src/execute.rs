@@ -122,7 +122,8 @@ impl Running {
         let owns_block = prepared.has_consequences && session.open_block(true);
         let start = StatementStart::new(session, &prepared);
         let restarts_left = match prepared.bound.statement {
-            BoundStatement::Utility(_) | BoundStatement::Call(_) | BoundStatement::Cursor(_) => 0,
+            BoundStatement::Utility(_) | BoundStatement::Call(_) => 0,
+            BoundStatement::Cursor(_) if prepared.bound.locking.is_empty() => 0,
             _ => RESTARTS_MAX,
         };
         Self { prepared, parameters, origin, start, owns_block, restarts_left }

@@ -13,7 +13,7 @@
 //! - a referenced row is gone, or its key has changed: the rows that reference it are looked for in
 //!   the newest state, through an index where there is one (`children`). There may be none (NO
 //!   ACTION, RESTRICT), or they are deleted or changed (`actions`), which leaves new events, until
-//!   no more are left.
+//!   no more are left. `removed_parents` has the order of this work.
 //!
 //! An INSERT of one row first tries [`new_row`], which needs no tasks. One that is a transaction by
 //! itself does so before it writes, and sends its row with the commit.
@@ -57,6 +57,7 @@ mod locked_children;
 pub(crate) mod new_row;
 mod parents;
 pub mod periods;
+mod removed_parents;
 
 /// How often rows that others change meanwhile are looked for again.
 const ATTEMPTS_MAX: u32 = 100;

@@ -113,12 +113,10 @@ fn tables_of(
             open.extend(view.query.uses.iter().map(|used| (reader, used.relation)));
         } else if let Some(table) = state.table(oid).filter(|table| table.materialized.is_none()) {
             check_allowed(state, checked, (oid, &table.name), mode)?;
+            // The writers of a partitioned table meet a lock only in its partitions.
+            let is_alone = only && oid == relation && !table.is_declaratively_partitioned();
             tables.push(table);
-            tables.extend(if only && oid == relation {
-                Vec::new()
-            } else {
-                state.descendants(oid)
-            });
+            tables.extend(if is_alone { Vec::new() } else { state.descendants(oid) });
         }
     }
     Ok(tables)

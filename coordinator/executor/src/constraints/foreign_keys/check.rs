@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use batch::memory::SpillList;
 use bytes::Bytes;
 use catalog::objects::ReferentialAction;
 use common::datum::{Datum, are_identical};
 use common::error::Report;
-use common::ids::{CatalogVersion, Oid, RelationId};
+use common::ids::{CatalogVersion, Oid, RelationId, Timestamp};
 use futures::future::BoxFuture;
 use schema::foreign_keys::CompiledKey;
 use schema::target_table::TargetTable;
@@ -17,21 +16,19 @@ use txn::transaction::is_stale;
 use txn::transaction_block::deferred::Orphans;
 use txn::transaction_block::tasks::{Task, Tasks, What};
 
-use super::children::{self, RemovedParent};
 use super::parents::{self, ParentKey};
-use super::{Keys, actions, periods};
+use super::removed_parents::follow_all_parents;
+use super::{Keys, periods};
 use crate::session::SessionState;
 use crate::session::statement_state::FoundKeys;
 use crate::stale_map::{self, Routed};
 use crate::triggers::{self, Round, Written};
 
-/// The children of about so many removed parents are looked for together.
-const PARENTS_AT_ONCE: usize = 16_384;
 /// Keys that a statement remembers to have found.
 const FOUND_MAX: usize = 1_000_000;
 
 /// A violation, and which task's it is.
-type Violation = (usize, Oid, Report);
+pub(super) type Violation = (usize, Oid, Report);
 
 /// The end of a statement: checks what it wrote, and does what follows from it. Returns what its
 /// AFTER triggers fire for.
@@ -242,43 +239,27 @@ fn add_gone(
     add(key, What::Gone { table: event.table, action, old, new });
 }
 
-/// Whether an action assigns a column by which another constraint finds its rows.
-fn actions_interfere(tasks: &[Task], keys: &Keys) -> bool {
-    let mut first_reader: BTreeMap<(Oid, i16), Oid> = BTreeMap::new();
-    let (mut shared, mut assigned) = (HashSet::new(), HashSet::new());
-    for task in tasks {
-        let What::Gone { action, old, new, .. } = &task.what else { continue };
-        let definition = &keys[&task.constraint].definition;
-        for (at, attnum) in definition.columns.iter().enumerate() {
-            let column = (task.child, *attnum);
-            if *first_reader.entry(column).or_insert(task.constraint) != task.constraint {
-                shared.insert(column);
-            }
-            let assigns = match action {
-                ReferentialAction::NoAction | ReferentialAction::Restrict => false,
-                ReferentialAction::Cascade => {
-                    new.as_ref().is_some_and(|new| !new[at].is_identical(&old[at]))
-                }
-                ReferentialAction::SetNull | ReferentialAction::SetDefault => {
-                    new.is_some()
-                        || definition.set_columns.is_empty()
-                        || definition.set_columns.contains(attnum)
-                }
-            };
-            if assigns {
-                assigned.insert(column);
-            }
-        }
-    }
-    !shared.is_disjoint(&assigned)
-}
-
 /// Runs the tasks of `keys`: a constraint that was dropped demands nothing. Fails with the first
 /// violation. With `missing`, a reference to a missing row is not a violation yet.
 ///
 /// The children of all removed parents are dealt with first, because an action may remove a row
 /// whose own reference is bad. Then come the new references.
 async fn run(
+    session: &mut SessionState,
+    tasks: Tasks,
+    keys: &Keys,
+    found: &mut FoundKeys,
+    missing: Option<&mut HashSet<Bytes>>,
+    rounds: &mut [Round],
+) -> Result<(), Report> {
+    // Keys are checked in the newest state, so what the statement's snapshot lacks is no matter.
+    let read_at = std::mem::replace(&mut session.statement.attempt.read_at, Timestamp::MAX.into());
+    let done = run_in_order(session, tasks, keys, found, missing, rounds).await;
+    session.statement.attempt.read_at = read_at;
+    done
+}
+
+async fn run_in_order(
     session: &mut SessionState,
     tasks: Tasks,
     keys: &Keys,
@@ -311,100 +292,11 @@ async fn run(
     first_of(violations)
 }
 
-fn first_of(violations: Vec<Violation>) -> Result<(), Report> {
+pub(super) fn first_of(violations: Vec<Violation>) -> Result<(), Report> {
     match violations.into_iter().min_by_key(|(number, constraint, _)| (*number, *constraint)) {
         Some((_, _, report)) => Err(report),
         None => Ok(()),
     }
-}
-
-/// [`follow_parents`] for any number of them, in turns of some thousands. A row takes a unique key
-/// only after the row that had it, so no turn finds the children that have followed another parent.
-async fn follow_all_parents(
-    session: &mut SessionState,
-    gone: SpillList<Task>,
-    keys: &Keys,
-    rounds: &mut [Round],
-) -> Result<Vec<Violation>, Report> {
-    // A turn has its deletions first. That order shows if a default references a later row.
-    let sets_defaults = keys.values().any(|key| {
-        [key.definition.on_delete, key.definition.on_update]
-            .contains(&ReferentialAction::SetDefault)
-    });
-    let deletes = |task: &Task| matches!(task.what, What::Gone { new: None, .. });
-    let mut turn: Vec<Task> = Vec::new();
-    for piece in gone.into_pieces() {
-        for task in piece?.into_iter().filter(|task| keys.contains_key(&task.constraint)) {
-            // An action runs once for the tasks that a row has for the partitions of a child, so
-            // they belong to one turn. Deferred tasks have no rounds, and no actions.
-            let may_end = |last: &Task| last.number != task.number || rounds.is_empty();
-            if turn.last().is_some_and(may_end)
-                && (turn.len() >= PARENTS_AT_ONCE
-                    || sets_defaults && deletes(&turn[0]) != deletes(&task))
-            {
-                first_of(follow_parents(session, std::mem::take(&mut turn), keys, rounds).await?)?;
-            }
-            turn.push(task);
-        }
-    }
-    follow_parents(session, turn, keys, rounds).await
-}
-
-/// Refuses the removal of referenced keys that have children, or carries out their actions.
-async fn follow_parents(
-    session: &mut SessionState,
-    tasks: Vec<Task>,
-    keys: &Keys,
-    rounds: &mut [Round],
-) -> Result<Vec<Violation>, Report> {
-    // Deletions and updates of a constraint's rows apart: they may have other actions. So are the
-    // changes of each earlier action: two of them may have changed one row, one after the other.
-    let mut gone: BTreeMap<(usize, Oid, usize, bool), Vec<RemovedParent>> = BTreeMap::new();
-    // Where the order shows, all constraints of a row come before the next row, as in PostgreSQL.
-    let is_by_row = actions_interfere(&tasks, keys);
-    let ends = rounds.iter().nth_back(1).map(|it| it.action_ends.clone()).unwrap_or_default();
-    for task in tasks {
-        let What::Gone { action, old, new, .. } = task.what else { continue };
-        let key = &keys[&task.constraint];
-        let canonical = key.canonical(&old)?;
-        if !key.definition.is_validated {
-            // A child that a trigger keeps from following this parent is no old orphan.
-            session.transaction.excuses((task.constraint, Some(&canonical)), Orphans::Gone);
-        }
-        // A row is deleted only once, so all deletions of a round go together.
-        let cause = new.as_ref().map_or(0, |_| ends.partition_point(|end| *end <= task.number));
-        let turn = if is_by_row { task.number } else { 0 };
-        let gone = gone.entry((turn, task.constraint, cause, new.is_some())).or_default();
-        gone.push(RemovedParent { number: task.number, action, canonical, old, new });
-    }
-    let mut violations: Vec<Violation> = Vec::new();
-    for ((_, constraint, ..), rows) in gone {
-        let key = &keys[&constraint];
-        let violation = match rows[0].action {
-            _ if key.definition.has_period => {
-                Box::pin(periods::refuse_removal(session, key, &rows)).await?
-            }
-            action @ (ReferentialAction::NoAction | ReferentialAction::Restrict) => {
-                Box::pin(children::refuse(
-                    session,
-                    key,
-                    &rows,
-                    action == ReferentialAction::NoAction,
-                ))
-                .await?
-            }
-            ReferentialAction::Cascade
-            | ReferentialAction::SetNull
-            | ReferentialAction::SetDefault => {
-                Box::pin(actions::carry_out(session, key, &rows, rounds)).await?
-            }
-        };
-        violations.extend(violation.map(|(number, report)| (number, constraint, report)));
-        if let Some(round) = rounds.last_mut() {
-            round.action_ends.push(session.statement.row_events.len());
-        }
-    }
-    Ok(violations)
 }
 
 /// A row of the referencing table, and what it references.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::datum::Datum;
 use common::error::{Report, SqlError};
-use rpc::worker_api::{LockMode, LockedRow, WaitLimit};
+use rpc::worker_api::{LockMode, LockWait, LockedRow, WaitLimit};
 use schema::foreign_keys::CompiledKey;
 use schema::schema_view::SchemaView;
 use schema::target_table::TargetTable;
@@ -59,7 +59,8 @@ impl Parent {
         }
         let (table, destination) = (&self.target.table, self.target.destination());
         let key = Bytes::from(table.partitioning.key.probe(&wanted).map_err(|e| e.report())?);
-        let (wait, bound) = (session.lock_wait(), session.transaction.bound());
+        let wait = LockWait { read_at: None, ..session.lock_wait() };
+        let bound = session.transaction.bound();
         let Some(transaction) = session.transaction.transaction(&session.coordinator).await? else {
             return Ok(false);
         };

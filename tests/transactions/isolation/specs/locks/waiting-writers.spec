@@ -45,6 +45,8 @@ step slow_next { INSERT INTO ticket SELECT max(n) + 1, false FROM ticket, pg_adv
 step slow_close { UPDATE ticket SET is_open = false FROM pg_advisory_xact_lock(1); }
 step slow_hold { SELECT t.* FROM ticket t, pg_advisory_xact_lock(1) ORDER BY n FOR UPDATE OF t; }
 step slow_by_view { INSERT INTO inbox SELECT 7, true FROM pg_advisory_xact_lock(1); }
+step open_locking { BEGIN; DECLARE c CURSOR FOR SELECT * FROM ticket ORDER BY n FOR UPDATE; }
+step fetch { FETCH ALL c; }
 step become { SET ROLE iso_porter; }
 step plain { INSERT INTO ticket VALUES (7, true); }
 step leave { RESET ROLE; }
@@ -72,3 +74,5 @@ permutation shut lock add slow_close commit admit
 permutation shut exclude add slow_hold commit admit
 permutation shut lock redirect slow_by_view commit admit
 permutation shut lock add redirect slow_by_view commit admit
+
+permutation exclude add open_locking commit fetch end
