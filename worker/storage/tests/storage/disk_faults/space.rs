@@ -194,6 +194,7 @@ fn compaction_shrinks_the_files_as_far_as_snapshots_allow_while_rows_are_written
         Ok(storage::ReadOutcome::Row { .. })
     ));
     engine.set_oldest_snapshot(Timestamp(20));
+    let readers = SHARDS.map(|shard| engine.view(shard));
     std::thread::scope(|scope| {
         scope.spawn(|| engine.compact().unwrap());
         for row in 0..BATCH {
@@ -201,7 +202,11 @@ fn compaction_shrinks_the_files_as_far_as_snapshots_allow_while_rows_are_written
             assert!(has(&engine, OTHER, 0..row + 1));
         }
     });
-    assert!(FaultDisk::used(&dir.path().join("base")) < full / 8);
+    // The old files stay as long as they have readers.
+    let is_small = || FaultDisk::used(&dir.path().join("base")) < full / 8;
+    assert!(!is_small());
+    drop(readers);
+    wait_until("the old files are removed", is_small);
     drop(engine);
     let engine = open(dir.path()).unwrap();
     assert!(has(&engine, TABLE, 0..BATCH) && has(&engine, OTHER, 0..BATCH));
