@@ -71,8 +71,10 @@ impl Step {
 
     /// Whether it names a table, or one of the relations whose names begin as that table's does.
     pub(super) fn mentions(&self, table: &str) -> bool {
-        let mut words = self.sql.split(|letter: char| !letter.is_ascii_alphanumeric());
-        words.any(|word| table.split('_').next() == Some(word))
+        // A name follows a space, unlike the same letter at the start of a string.
+        let mut words =
+            self.sql.split(' ').map(|it| it.split(|c: char| !c.is_alphanumeric()).next());
+        words.any(|word| table.split('_').next() == word)
     }
 
     pub(super) fn changes_type(&self) -> bool {
