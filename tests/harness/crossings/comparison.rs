@@ -14,8 +14,8 @@ use super::history::{
 };
 use super::quirks::{
     adopts_immediate_key, fails_twice_at_commit, fires_between_parts, has_reordered_keys,
-    has_two_faults, is_needless_row_lock, is_own_limit, is_row_error, shares_key_after_wait,
-    shows_rewrite, takes_snapshot_in_vain,
+    has_two_faults, is_needless_row_lock, is_own_limit, is_row_error, keeps_renamed_label,
+    shares_key_after_wait, shows_rewrite, takes_snapshot_in_vain,
 };
 use super::refusals::Refusals;
 use super::script::Step;
@@ -113,6 +113,11 @@ impl Comparison<'_> {
             }
             // A refused step may have committed a part of its work.
             if event.step.has("commits") && self.refusals.has(self.history, event) {
+                end = end.min(event.begun);
+            }
+            // A change of Partita's own takes its block's snapshot before it waits.
+            let keeps_snapshot = event.status != 'I' && event.isolation != Isolation::ReadCommitted;
+            if event.begun != at && event.step.has("own") && keeps_snapshot {
                 end = end.min(event.begun);
             }
             if event.begun == at || event.step.has("own") {
@@ -257,7 +262,9 @@ impl Comparison<'_> {
                 return Verdict::Equal;
             }
             // PostgreSQL looks for the arbiter only when it plans the statement.
-            (Err(one), Err(other)) if one.code == "428C9" && other.code == "42P10" => {
+            (Err(one), Err(other))
+                if ["428C9", "22003"].contains(&one.code.as_str()) && other.code == "42P10" =>
+            {
                 return Verdict::Equal;
             }
             (Err(one), Err(other))
@@ -272,6 +279,9 @@ impl Comparison<'_> {
             (Err(report), Ok(_)) | (Ok(_), Err(report))
                 if has_reordered_keys(&self.history.events[..at], report) =>
             {
+                return Verdict::Open;
+            }
+            (_, Err(report)) if keeps_renamed_label(&self.history.events[..=at], report) => {
                 return Verdict::Open;
             }
             (Err(one), Err(other)) => format!("{} instead of {}", other.code, one.code),

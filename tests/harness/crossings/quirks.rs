@@ -80,6 +80,11 @@ pub(super) fn is_own_limit(history: &History, at: usize, report: &Report) -> boo
         "55P04" => step.sql.starts_with("INSERT") || step.sql.starts_with("COPY"),
         // A type change adds a child's constraint again, beside one that is NOT VALID.
         "42P17" => report.message.contains("conflicts with NOT VALID"),
+        // It checks a deleted row before a later row's cascade has removed the children.
+        "23503" if has_run("ON DELETE CASCADE") && deletes_several(history, at) => {
+            let keys = history.events[..at].iter().filter(|it| it.step.sql.contains("REFERENCES"));
+            report.message.starts_with("update or delete") && keys.count() > 1
+        }
         // NaN has a sign there, and so two spellings.
         "23503" if has_run("'-NaN'") && has_run("UPDATE RESTRICT") && updates_parent() => true,
         // Each second update of a row in a transaction checks its unchanged reference.
@@ -146,6 +151,11 @@ pub(super) fn shows_rewrite(events: &[Event]) -> bool {
         || last.step.sql == "COMMIT" && block.any(|it| it.step.has("rewrites"))
 }
 
+fn deletes_several(history: &History, at: usize) -> bool {
+    let outcome = history.events[at].outcome.as_ref();
+    outcome.is_ok_and(|answer| answer.tag.starts_with("DELETE") && answer.count() > 1)
+}
+
 fn changes_nothing(answer: &Answer) -> bool {
     answer.tag == "UPDATE 0"
 }
@@ -158,6 +168,7 @@ pub(super) fn is_row_error(report: &Report) -> bool {
 pub(super) fn has_two_faults(step: &Step, reports: [&Report; 2]) -> bool {
     let is_mistyped = |report: &Report| matches!(report.code.as_str(), "42804" | "42883");
     step.has("ddl") && reports.into_iter().any(is_row_error)
+        || step.has("ddl") && reports.map(|it| it.code.as_str()) == ["42P01", "42501"]
         || step.changes_type() && reports.into_iter().all(is_mistyped)
 }
 
@@ -204,4 +215,12 @@ pub(super) fn has_reordered_keys(earlier: &[Event], report: &Report) -> bool {
         && done().any(Step::changes_type)
         && done().filter(|it| it.sql.contains("REFERENCES")).count() > 1
         && done().any(|it| it.sql.contains("ON DELETE") || it.sql.contains("ON UPDATE"))
+}
+
+/// Whether a function's text has an enum's label that was renamed. A plan that PostgreSQL has kept
+/// from an earlier call does not notice.
+pub(super) fn keeps_renamed_label(events: &[Event], report: &Report) -> bool {
+    report.message.starts_with("invalid input value for enum")
+        && report.context.is_some()
+        && events.iter().any(|it| it.outcome.is_ok() && it.step.sql.contains("RENAME VALUE"))
 }
