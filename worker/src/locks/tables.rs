@@ -199,9 +199,13 @@ impl Core {
 
     /// Notes the work of a committing transaction for the tables that it has locked.
     pub(crate) fn note_holder(&self, participant: &Participant, work: Work) {
-        for table in participant.with_explicit_locks(|locks| locks.tables()) {
-            let state = self.cache.peek();
-            self.past_holders.note(table, work, |it| state.partition_map(it).is_some());
+        for (relation, mode) in participant.with_explicit_locks(|locks| locks.tables()) {
+            // A table that only stands for many locked rows has kept nobody out.
+            if participant.with_held(|held| held.holds(&LockKey::Table(relation), mode)) {
+                let state = self.cache.peek();
+                let exists = |it| state.partition_map(it).is_some();
+                self.past_holders.note((relation, mode), work, exists);
+            }
         }
     }
 

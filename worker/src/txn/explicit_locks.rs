@@ -148,7 +148,7 @@ impl ExplicitLocks {
         })
     }
 
-    /// The tables that it has locked, with the modes.
+    /// The tables that it has locked or that stand for their rows, with the modes.
     pub(crate) fn tables(&self) -> Vec<(RelationId, LockMode)> {
         let table = |(_, lock): &(u32, Lock)| match lock {
             Lock::Table { relation, mode, .. } => Some((*relation, *mode)),
