@@ -275,9 +275,12 @@ impl Feed {
         let table = index
             .and_then(|index| state.table(index.table))
             .ok_or(WorkerError::UnknownIndex(self.index))?;
+        // ROLLBACK TO can bring back an index whose feed has ended, with the entries that it sent.
+        let has_fed = core.engine.metadata(FEEDS_SHARD, &saved_key(self.storage)).is_some()
+            && !core.owned(&state, table.storage).is_empty();
         let (position, is_rebuild) = {
             let mut kept = core.feeds.kept.lock();
-            let saved = kept.entry(self.storage).or_insert(Saved::idle(false));
+            let saved = kept.entry(self.storage).or_insert(Saved::idle(has_fed));
             saved.position = core.engine.log_end();
             (saved.position, saved.is_rebuild)
         };
