@@ -197,7 +197,7 @@ impl Running {
             attempt.is_void = false;
             attempt.read_at.take();
             attempt.goes_on = attempts >= SHORT_ATTEMPTS && self.prepared.bound.calls_routines;
-            result = run(session, &self.prepared, &self.parameters, self.origin).await;
+            result = run(session, &self.prepared, &self.parameters, self.origin, false).await;
         }
         if session.statement.attempt.is_void { Err(concurrent_change(false)) } else { result }
     }
@@ -221,7 +221,7 @@ impl Routed for Running {
         let (owns_block, restarts) = (self.owns_block, self.restarts_left > 0);
         let first = Attempt { owns_block, restarts, ..Attempt::default() };
         let outer = std::mem::replace(&mut session.statement.attempt, first);
-        let mut result = run(session, &self.prepared, &self.parameters, self.origin).await;
+        let mut result = run(session, &self.prepared, &self.parameters, self.origin, false).await;
         if session.statement.attempt.is_void {
             result = Box::pin(self.run_again(session, result)).await;
         }
@@ -267,6 +267,7 @@ async fn run(
     prepared: &Arc<Prepared>,
     parameters: &[Datum],
     origin: Origin,
+    is_step: bool,
 ) -> Result<StatementResult, Report> {
     let scope = AttemptScope::begin(session, prepared).await?;
     if !prepared.has_consequences {
@@ -274,8 +275,7 @@ async fn run(
         scope.end(session)?;
         return begun(result).await;
     }
-    session.statement.row_events.clear();
-    session.statement.found_keys.clear();
+    session.statement.forget_rows(is_step);
     let written = match prepared.has_triggers {
         true => Box::pin(triggers::before_statement(session, &prepared.bound.statement)).await?,
         false => {
@@ -289,6 +289,10 @@ async fn run(
     let is_own = session.statement.attempt.owns_block;
     let result = execute_in(session, prepared, parameters, origin, is_own).await?;
     let _snapshot = scope.end_before_triggers(session)?;
+    if let Some(action) = &mut session.statement.action {
+        action.end_step(session.statement.row_events.len());
+        return Ok(result);
+    }
     if let Some(target) = insert.and_then(PointPlan::target) {
         if foreign_keys::new_row::check(session, prepared, target).await? {
             return Ok(result);
@@ -362,7 +366,7 @@ pub(crate) fn execute_step(
 ) -> BoxFuture<'_, Result<StatementResult, Report>> {
     Box::pin(async move {
         let Attempt { snapshot, watch, .. } = session.statement.attempt.clone();
-        let result = run(session, &step, &parameters, Origin::Nested).await;
+        let result = run(session, &step, &parameters, Origin::Nested, true).await;
         session.statement.attempt.snapshot = snapshot;
         session.statement.attempt.watch = watch;
         result

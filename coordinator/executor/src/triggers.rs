@@ -148,6 +148,64 @@ impl Round {
     fn has(&self, written: &Written) -> bool {
         self.written.iter().any(|own| own.is_like(written))
     }
+
+    /// Adds a relation that an action writes. `assigned` has the columns of the action.
+    fn add(&mut self, written: Written, assigned: &Assigned) {
+        let relation = written.owner.relation().oid;
+        let own = self.assigned.entry(relation).or_default();
+        for column in assigned.get(&relation).into_iter().flatten() {
+            if !own.contains(column) {
+                own.push(*column);
+            }
+        }
+        if !self.has(&written) {
+            // They fire from the last to the first.
+            self.written.insert(0, written);
+        }
+    }
+}
+
+/// A foreign key action on a table with rules. It runs as a statement, but its steps leave their
+/// constraints and AFTER triggers to the rounds of the statement that has caused it.
+pub(crate) struct RewrittenAction {
+    /// What those rounds have written before it.
+    earlier: Vec<Written>,
+    own: Round,
+}
+
+impl RewrittenAction {
+    /// One that follows these rounds.
+    pub(crate) fn after(rounds: &[Round]) -> Self {
+        let earlier = rounds.iter().flat_map(|round| &round.written).cloned().collect();
+        Self { earlier, own: Round::default() }
+    }
+
+    /// Forgets the steps of an attempt that has been undone.
+    pub(crate) fn forget_steps(&mut self) {
+        self.own = Round::default();
+    }
+
+    /// Adds what a step writes, and returns the part of it that nothing has written before.
+    fn add_step(&mut self, written: &[Written], assigned: &Assigned) -> Vec<Written> {
+        let is_new =
+            |it: &&Written| !self.own.has(it) && !self.earlier.iter().any(|old| old.is_like(it));
+        let new = written.iter().filter(is_new).cloned().collect();
+        written.iter().rev().for_each(|it| self.own.add(it.clone(), assigned));
+        new
+    }
+
+    /// Ends a step, after which there are so many events. The next one may change the same rows.
+    pub(crate) fn end_step(&mut self, events: usize) {
+        self.own.action_ends.push(events);
+    }
+
+    /// Makes its steps a part of the last round, whose actions have left so many events.
+    pub(crate) fn join(self, rounds: &mut [Round], events: usize) {
+        let Some(round) = rounds.last_mut() else { return };
+        let Round { written, assigned, action_ends, .. } = self.own;
+        round.action_ends.extend(action_ends.into_iter().map(|end| events + end));
+        written.into_iter().rev().for_each(|it| round.add(it, &assigned));
+    }
 }
 
 /// Begins a foreign key action in the last of the rounds. A table's triggers BEFORE the statement
@@ -163,12 +221,7 @@ pub(crate) async fn before_action(
         fire_for_statement(session, std::slice::from_ref(&written), true).await?;
     }
     if let Some(round) = rounds.last_mut() {
-        let assigned = session.statement.assigned.get(&target.table.oid).into_iter().flatten();
-        round.assigned.entry(target.table.oid).or_default().extend(assigned);
-        if !round.has(&written) {
-            // They fire from the last to the first.
-            round.written.insert(0, written);
-        }
+        round.add(written, &session.statement.assigned);
     }
     Ok(())
 }
@@ -321,6 +374,9 @@ pub(crate) async fn before_statement(
         if written.is_named && !named.iter().any(|known| known.is_like(&written)) {
             named.push(written);
         }
+    }
+    if let Some(action) = &mut session.statement.action {
+        named = action.add_step(&named, &session.statement.assigned);
     }
     fire_for_statement(session, &named, true).await?;
     Ok(named)

@@ -22,6 +22,8 @@ pub struct StatementState {
     pub(crate) part_target: Option<Oid>,
     /// The rows that it has changed, for transition tables.
     pub changed_rows: ChangedRows,
+    /// Set if it carries out a foreign key's action through rules.
+    pub(crate) action: Option<Box<crate::triggers::RewrittenAction>>,
     /// Set by TRUNCATE and table rewrites: no row is looked at for foreign keys or triggers.
     pub ignores_row_events: bool,
     /// Whether the point path may leave its write in the transaction's buffer.
@@ -39,6 +41,18 @@ pub struct StatementState {
 }
 
 impl StatementState {
+    /// Forgets the rows of an earlier statement, attempt or step. The steps of an action keep
+    /// theirs, because they are followed up together.
+    pub(crate) fn forget_rows(&mut self, is_step: bool) {
+        match &mut self.action {
+            Some(_) if is_step => return,
+            Some(action) => action.forget_steps(),
+            None => {}
+        }
+        self.row_events.clear();
+        self.found_keys.clear();
+    }
+
     /// Keeps the events of rows that are sent.
     pub(crate) fn keep_events(&mut self, events: Vec<RowEvent>) -> Result<(), Report> {
         if self.ignores_row_events { Ok(()) } else { self.row_events.extend(events) }

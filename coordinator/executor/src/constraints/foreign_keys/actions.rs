@@ -32,7 +32,7 @@ use crate::execute::attempt::{begin_watch, snapshot_for_functions};
 use crate::execute::execute_inside_with;
 use crate::routine_calls::with_calls;
 use crate::session::{SessionState, definer};
-use crate::triggers::{self, Event, Round};
+use crate::triggers::{self, Event, RewrittenAction, Round};
 use crate::write::found_rows::HeldRow;
 use crate::write::row_checks::RowChecks;
 use crate::write::unsent::Unsent;
@@ -90,7 +90,8 @@ pub(super) async fn carry_out(
             tables.push((Arc::clone(key), assigned));
         }
         if has_rules {
-            return Box::pin(change_through_rules(session, (&targets, &tables), gone)).await;
+            return Box::pin(change_through_rules(session, (&targets, &tables), gone, rounds))
+                .await;
         }
         let event = if deletes { Event::Delete } else { Event::Update };
         triggers::before_action(session, rounds, &declaring, event).await?;
@@ -137,6 +138,7 @@ async fn change_through_rules(
     session: &mut SessionState,
     (targets, tables): (&TargetTree, &[Referencing]),
     gone: &[RemovedParent],
+    rounds: &mut [Round],
 ) -> Result<HashSet<Bytes>, Report> {
     let Some((key, assigned)) = tables.first() else { return Ok(HashSet::new()) };
     let declaring = &targets.root().table;
@@ -161,9 +163,16 @@ async fn change_through_rules(
         let (types, values) = parameters.into_iter().map(|(ty, value)| (Some(ty), value)).unzip();
         let prepared = session.prepare(&statement, types)?;
         let outer = std::mem::take(&mut session.statement);
+        session.statement.action = Some(Box::new(RewrittenAction::after(rounds)));
         let done = execute_inside_with(session, &prepared, values).await;
-        session.statement = outer;
+        let inner = std::mem::replace(&mut session.statement, outer);
         done?;
+        if let Some(action) = inner.action {
+            action.join(rounds, session.statement.row_events.len());
+        }
+        for piece in inner.row_events.into_pieces() {
+            session.statement.keep_events(piece?)?;
+        }
     }
     Ok(referenced)
 }
