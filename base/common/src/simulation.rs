@@ -60,6 +60,8 @@ pub enum InjectedBug {
     ForgottenAborts,
     /// A coordinator reports which sessions live, but not which advisory locks they hold.
     AdvisoryLocksUnreported,
+    /// A flush or a merge removes a deletion although another run has the row that it hides.
+    DeletionRemovedEarly,
 }
 
 thread_local! {

@@ -60,4 +60,6 @@ pub(crate) enum InjectedBug {
     ForgottenAborts,
     /// A coordinator reports which sessions live, but not which advisory locks they hold.
     AdvisoryLocksUnreported,
+    /// A flush or a merge removes a deletion although another run has the row that it hides.
+    DeletionRemovedEarly,
 }

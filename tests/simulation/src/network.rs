@@ -549,6 +549,7 @@ impl Simulation for Hooks {
             NodeBug::LocksUnconfirmed => InjectedBug::LocksUnconfirmed,
             NodeBug::ForgottenAborts => InjectedBug::ForgottenAborts,
             NodeBug::AdvisoryLocksUnreported => InjectedBug::AdvisoryLocksUnreported,
+            NodeBug::DeletionRemovedEarly => InjectedBug::DeletionRemovedEarly,
         };
         self.0.bug() == Some(injected)
     }

@@ -104,6 +104,11 @@ fn advisory_locks_that_are_not_reported_are_found() {
 }
 
 #[test]
+fn a_deletion_that_is_removed_before_its_row_is_found() {
+    finds("deletion-removed-early", "restarts");
+}
+
+#[test]
 fn a_seed_is_the_same_each_time() {
     passes("--seeds 10 --twice");
 }

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use common::ids::{Timestamp, TransactionId};
+use common::simulation::{self, InjectedBug};
 
 use super::{Run, Runs, slice_with};
 use crate::file::FileSummary;
@@ -135,5 +136,6 @@ impl VersionFilter {
     fn may_hide(&self, key: &[u8], at: Timestamp) -> bool {
         let mut slices = self.others.iter().filter_map(|run| slice_with(run, key));
         slices.any(|slice| slice.file.summary().oldest <= at)
+            && !simulation::has_bug(InjectedBug::DeletionRemovedEarly)
     }
 }
