@@ -310,6 +310,19 @@ impl ColumnSink<'_> {
         append_datum(column, *ty, missing)
     }
 
+    /// Adds values by their positions in a `dictionary` of stored forms.
+    pub fn append_coded(&mut self, dictionary: &[&[u8]], codes: &[i64]) -> Result<(), RowError> {
+        fn value<T: Copy>(values: &[T], code: i64) -> Result<T, RowError> {
+            values.get(code as usize).copied().ok_or(RowError::Malformed("unknown code"))
+        }
+        let Column::Text(builder) = &mut self.0.2 else {
+            return codes.iter().try_for_each(|code| self.append(Some(value(dictionary, *code)?)));
+        };
+        let texts: Result<Vec<_>, _> = dictionary.iter().map(|it| str::from_utf8(it)).collect();
+        let texts = texts.map_err(|_| RowError::Malformed("text is not UTF-8"))?;
+        codes.iter().try_for_each(|code| value(&texts, *code).map(|it| builder.append_value(it)))
+    }
+
     /// Adds values whose stored forms are these signed integers. It returns false and adds nothing
     /// unless the column's values are integers.
     pub fn append_integers(&mut self, integers: &[i64]) -> bool {
@@ -318,10 +331,10 @@ impl ColumnSink<'_> {
             Column::Int8(b) => b.append_slice(integers),
             Column::Time(b) => b.append_slice(integers),
             Column::Timestamp(b) => b.append_slice(integers),
-            Column::Int2(b) => each.for_each(|it| b.append_value(it as i16)),
-            Column::Int4(b) => each.for_each(|it| b.append_value(it as i32)),
-            Column::Date(b) => each.for_each(|it| b.append_value(it as i32)),
-            Column::Unscaled(b) => each.for_each(|it| b.append_value(it.into())),
+            Column::Int2(b) => b.append_slice(&Vec::from_iter(each.map(|it| it as i16))),
+            Column::Int4(b) => b.append_slice(&Vec::from_iter(each.map(|it| it as i32))),
+            Column::Date(b) => b.append_slice(&Vec::from_iter(each.map(|it| it as i32))),
+            Column::Unscaled(b) => b.append_slice(&Vec::from_iter(each.map(i128::from))),
             _ => return false,
         }
         true

@@ -84,6 +84,14 @@ impl DiskFile for Watched<dyn DiskFile> {
         self.reading(|file| file.read_at(buffer, offset))
     }
 
+    fn read_onward(&self, buffer: &mut [u8], offset: u64, ahead: u64) -> io::Result<()> {
+        self.reading(|file| file.read_onward(buffer, offset, ahead))
+    }
+
+    fn stop_reading_ahead(&self) {
+        self.inner.stop_reading_ahead();
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.writing(|file| file.write_at(bytes, offset))
     }
@@ -108,8 +116,8 @@ impl DiskFile for Watched<dyn DiskFile> {
         self.reading(|file| file.allocated())
     }
 
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        self.writing(|file| file.allocate(len))
+    fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.writing(|file| file.allocate(offset, len))
     }
 
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {

@@ -15,6 +15,7 @@ use common::row::{Field as StoredField, RowError, RowReader, encode_row, width_o
 use common::types::{Scalar, SqlType};
 use partition::key::KeySchema;
 use smallvec::SmallVec;
+use storage::{RowColumn, RowLayout};
 
 use crate::error::{Result, WorkerError};
 
@@ -218,6 +219,13 @@ impl EntryMaker {
             tracing::warn!(index = %self.oid, %state, "an asynchronous index leaves out a row");
             Ok(None)
         })
+    }
+
+    /// The table's rows, of which it wants the columns that entries are made of.
+    pub(crate) fn layout(&self) -> RowLayout {
+        let read = self.read.iter().enumerate().filter(|(_, (is_read, _))| *is_read);
+        let columns = read.map(|(position, _)| RowColumn::Stored(position)).collect();
+        RowLayout { types: self.row_types.clone(), missing: self.missing.clone(), columns }
     }
 
     /// Whether [`Self::write_plain`] can make its entries.

@@ -7,7 +7,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use common::ids::{CatalogVersion, ShardId, TransactionId};
+use common::ids::{CatalogVersion, ShardId, Timestamp, TransactionId};
 use rpc::maintenance_api::{Exported, Versions};
 use rpc::worker_api::{PartitionRef, ReadAt};
 use storage::{Change, Engine, Frame, History, Record, ScanRange, TransactionState};
@@ -73,9 +73,8 @@ fn gather(
         hi: wanted.hi.as_deref(),
         reverse: false,
     };
-    // A transaction's versions are found by when it wrote them, which may be long before it
-    // committed.
-    engine.view(shard).histories(range, common::ids::Timestamp::MIN, &mut |history| {
+    let since = if wanted.with_base { Timestamp::MIN } else { wanted.from };
+    engine.view(shard).changed_histories(range, since, &mut |history| {
         undecided = history.undecided.iter().copied().find(may_be_in_time);
         if undecided.is_some() || exported.scanned >= bytes {
             exported.next = Some(history.key);

@@ -34,6 +34,7 @@ mod table_file;
 mod unwind;
 
 pub(crate) use files::BaseFiles;
+pub(crate) use leaves::{LeafRead, Needs};
 pub(crate) use loader::Loader;
 pub(crate) use manifest::{Edit, Manifest};
 pub(crate) use store::{Metadata, Store};

@@ -4,9 +4,9 @@
 //!
 //! | bytes | what |
 //! |---|---|
-//! | 4 | magic, with the version in its last byte |
+//! | 4 | magic, whose last byte is 2 if the body is compressed, and otherwise 1 |
 //! | 4 | length of the body |
-//! | 4 | CRC-32 of everything after this field, header and body; its initial value is given by the [`Seal`] |
+//! | 4 | CRC-32 of everything after this field, header and body, apart from a gap; its initial value is given by the [`Seal`] |
 //! | 8 | position of the frame in the log |
 //! | 4 | how many bytes before the frame were not yet durable when it was written |
 //!
@@ -16,6 +16,12 @@
 //!
 //! The body is, for each record, the shard, two reserved numbers (both 0), a kind and the record's
 //! fields. Integers are little-endian base-128 varints, byte strings have their length before them.
+//!
+//! A compressed body is the length of its LZ4 block (4 bytes), that block, and a *gap* up to the
+//! body's own length, which is neither written nor used. So the positions of frames do not depend
+//! on compression, and are the same in all copies of a group.
+
+use std::ops::Range;
 
 use bytes::Bytes;
 use common::ids::{GroupId, LogPosition, RelationId, ShardId, Timestamp, TransactionId};
@@ -23,6 +29,11 @@ use common::ids::{GroupId, LogPosition, RelationId, ShardId, Timestamp, Transact
 use crate::record::{Change, Frame, Record};
 
 const MAGIC: [u8; 4] = *b"PLG\x01";
+const COMPRESSED_MAGIC: [u8; 4] = *b"PLG\x02";
+/// The bytes that give the length of an LZ4 block.
+const BLOCK_LENGTH: usize = 4;
+/// LZ4 expands a byte to at most so many.
+const EXPANSION_MAX: usize = 256;
 /// The header's length.
 pub(crate) const HEADER: usize = 24;
 /// The longest body: more is refused at append and not believed at reading.
@@ -64,6 +75,7 @@ pub(crate) struct Header {
     /// The durable end of the log when the frame was written.
     pub(crate) durable: LogPosition,
     crc: u32,
+    is_compressed: bool,
 }
 
 impl Header {
@@ -74,7 +86,8 @@ impl Header {
             u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
         };
         let body = word(4) as usize;
-        if bytes[..4] != MAGIC || body > MAX_BODY {
+        let is_compressed = bytes[..4] == COMPRESSED_MAGIC;
+        if (bytes[..4] != MAGIC && !is_compressed) || body > MAX_BODY {
             return None;
         }
         let position = u64::from(word(12)) | u64::from(word(16)) << 32;
@@ -84,12 +97,35 @@ impl Header {
             position: LogPosition(position),
             durable: LogPosition(durable),
             crc: word(8),
+            is_compressed,
         })
     }
 
     /// Whether the frame is the one that was written; `frame` is header and body.
     pub(crate) fn verify(&self, frame: &[u8], seal: Seal) -> bool {
-        frame.len() == HEADER + self.body && seal.crc(self.position, frame) == self.crc
+        frame.len() == HEADER + self.body
+            && self.written(frame).is_some_and(|it| seal.crc(self.position, it) == self.crc)
+    }
+
+    /// The body of a frame, if that is the one that was written.
+    pub(crate) fn verified_body(&self, frame: &Bytes, seal: Seal) -> Option<Bytes> {
+        let written = self.written(frame).filter(|_| self.verify(frame, seal))?;
+        if !self.is_compressed {
+            return Some(frame.slice(HEADER..));
+        }
+        let block = &written[HEADER + BLOCK_LENGTH..];
+        let may_fit = self.body <= block.len().saturating_mul(EXPANSION_MAX);
+        let body = may_fit.then(|| lz4_flex::decompress(block, self.body))?.ok()?;
+        (body.len() == self.body).then(|| body.into())
+    }
+
+    /// A frame without its gap.
+    fn written<'a>(&self, frame: &'a [u8]) -> Option<&'a [u8]> {
+        if !self.is_compressed {
+            return Some(frame);
+        }
+        let length = u32::from_le_bytes(*frame.get(HEADER..)?.first_chunk()?);
+        frame.get(..(HEADER + BLOCK_LENGTH).checked_add(length as usize)?)
     }
 
     /// The frame's length with its header.
@@ -122,18 +158,40 @@ pub fn body_bound(frame: &Frame) -> usize {
     frame.iter().map(|(_, one)| 7 * NUMBER + record(one)).sum()
 }
 
-/// Appends a frame to `out`. Its [`body_bound`] is at most [`MAX_BODY`].
+/// Appends a frame to `out`. Its [`body_bound`] is at most [`MAX_BODY`]. A large one is compressed
+/// if that saves an eighth. Then this returns its gap in `out`, which has zeros.
 pub(crate) fn encode_frame(
     frame: &Frame,
     position: LogPosition,
     durable: LogPosition,
     seal: Seal,
     out: &mut Vec<u8>,
-) {
+) -> Option<Range<usize>> {
     let start = out.len();
     out.extend_from_slice(&[0; HEADER]);
     encode_body(frame, out);
-    write_header(&mut out[start..], position, durable, seal);
+    let gap = compress(&mut out[start + HEADER..]);
+    write_header(&mut out[start..], gap, position, durable, seal);
+    (gap > 0).then(|| out.len() - gap..out.len())
+}
+
+/// The size from which a frame counts as large. The gap of a smaller one would save few pages.
+pub(crate) fn large_bytes() -> usize {
+    common::simulation::shrunk("large frame", 32, 32 << 10) as usize
+}
+
+/// Compresses a body in its place, if that is worthwhile. Returns the length of the gap, or 0.
+fn compress(body: &mut [u8]) -> usize {
+    let block = (body.len() >= large_bytes()).then(|| lz4_flex::compress(body));
+    let Some(block) = block.filter(|it| BLOCK_LENGTH + it.len() < body.len() / 8 * 7) else {
+        return 0;
+    };
+    let (length, rest) = body.split_at_mut(BLOCK_LENGTH);
+    let (written, gap) = rest.split_at_mut(block.len());
+    length.copy_from_slice(&(block.len() as u32).to_le_bytes());
+    written.copy_from_slice(&block);
+    gap.fill(0);
+    gap.len()
 }
 
 /// Appends the body of a frame to `out`.
@@ -145,20 +203,22 @@ pub fn encode_body(frame: &Frame, out: &mut Vec<u8>) {
     }
 }
 
-/// Fills in the first [`HEADER`] bytes of a frame whose body follows them.
+/// Fills in the first [`HEADER`] bytes of a frame whose body follows them. A body with a `gap` is
+/// compressed.
 pub(crate) fn write_header(
     out: &mut [u8],
+    gap: usize,
     position: LogPosition,
     durable: LogPosition,
     seal: Seal,
 ) {
     let length = u32::try_from(out.len() - HEADER).expect("bounded by MAX_BODY");
     let unsynced = u32::try_from(position.0 - durable.0).expect("the log syncs long before");
-    out[..4].copy_from_slice(&MAGIC);
+    out[..4].copy_from_slice(if gap > 0 { &COMPRESSED_MAGIC } else { &MAGIC });
     out[4..8].copy_from_slice(&length.to_le_bytes());
     out[12..20].copy_from_slice(&position.0.to_le_bytes());
     out[20..24].copy_from_slice(&unsynced.to_le_bytes());
-    let crc = seal.crc(position, out);
+    let crc = seal.crc(position, &out[..out.len() - gap]);
     out[8..12].copy_from_slice(&crc.to_le_bytes());
 }
 
@@ -453,6 +513,21 @@ mod tests {
                 decode_body(&Bytes::copy_from_slice(&encoded[HEADER..])).unwrap(),
                 frame
             );
+        }
+
+        #[test]
+        fn a_large_frame_is_compressed_and_any_damage_before_its_gap_is_seen(
+            mut frame in frame(), byte in any::<prop::sample::Index>(), bit in 0..8
+        ) {
+            frame.push((ShardId(0), Record::Opaque(vec![7; 64 << 10].into())));
+            let (mut out, mut body) = (Vec::new(), Vec::new());
+            let gap = encode_frame(&frame, LogPosition(5), LogPosition(3), SEAL, &mut out).unwrap();
+            let read = |out: &[u8]| Header::read(out)?.verified_body(&out.to_vec().into(), SEAL);
+            encode_body(&frame, &mut body);
+            prop_assert!(out.len() == HEADER + body.len() && gap.len() > 60 << 10);
+            prop_assert!(read(&out).unwrap() == body);
+            out[byte.index(gap.start)] ^= 1u8 << bit;
+            prop_assert!(read(&out).is_none());
         }
 
         #[test]

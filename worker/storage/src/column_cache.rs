@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use arrow::array::{Array, ArrayRef, BinaryArray};
+use arrow::array::{Array, ArrayRef};
 use common::datum::Datum;
 use common::ids::{RelationId, Timestamp};
 use common::machine::spare_memory::{Borrower, Spare};
@@ -164,7 +164,7 @@ impl ColumnCache {
     }
 }
 
-/// A stored column, or that of the versions, as it was read.
+/// A stored column, or that of the keys or the versions, as it was read.
 #[derive(Clone, Debug)]
 struct Kept {
     column: RowColumn,
@@ -173,31 +173,29 @@ struct Kept {
     values: ArrayRef,
 }
 
-/// The rows of a block.
+/// The rows of a block, in the order of their keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Contents {
-    /// In order.
-    pub(crate) keys: BinaryArray,
+    rows: usize,
     /// The newest version in the range, deletions included.
     pub(crate) newest: Timestamp,
     columns: Vec<Kept>,
 }
 
 impl Contents {
-    pub(crate) fn new(keys: BinaryArray, newest: Timestamp) -> Self {
-        Self { keys, newest, columns: Vec::new() }
+    pub(crate) fn new(rows: usize, newest: Timestamp) -> Self {
+        Self { rows, newest, columns: Vec::new() }
     }
 
     pub(crate) fn rows(&self) -> usize {
-        self.keys.len()
+        self.rows
     }
 
     /// Adds columns that were read as `layout` says: its columns' values.
     pub(crate) fn add(&mut self, layout: &RowLayout, values: Vec<ArrayRef>) {
         for (column, values) in layout.columns.iter().zip(values) {
             let (ty, missing) = match *column {
-                RowColumn::Key => continue,
-                RowColumn::Version | RowColumn::Xmin => (None, Datum::Null),
+                RowColumn::Key | RowColumn::Version | RowColumn::Xmin => (None, Datum::Null),
                 RowColumn::Stored(position) => {
                     (Some(layout.reading(position).0), layout.reading(position).1.clone())
                 }
@@ -209,9 +207,6 @@ impl Contents {
 
     /// A column's values, if they are there and were read in the same way.
     pub(crate) fn column(&self, layout: &RowLayout, column: RowColumn) -> Option<ArrayRef> {
-        if column == RowColumn::Key {
-            return Some(Arc::new(self.keys.clone()));
-        }
         let kept = self.columns.iter().find(|kept| kept.column == column)?;
         let is_same = match column {
             RowColumn::Stored(position) => {
@@ -234,20 +229,10 @@ impl Contents {
         lacking
     }
 
-    /// The first row at or after a key.
-    pub(crate) fn row_at(&self, key: &[u8]) -> usize {
-        let (mut from, mut to) = (0, self.rows());
-        while from < to {
-            let middle = from + (to - from) / 2;
-            if self.keys.value(middle) < key { from = middle + 1 } else { to = middle }
-        }
-        from
-    }
-
     fn bytes(&self) -> usize {
         let columns: usize =
             self.columns.iter().map(|kept| kept.values.get_array_memory_size()).sum();
-        BLOCK_OVERHEAD + self.keys.get_array_memory_size() + columns
+        BLOCK_OVERHEAD + columns
     }
 }
 
@@ -431,8 +416,7 @@ mod tests {
     #[test]
     fn spare_memory_is_borrowed_and_given_back() {
         static SPARE: Spare = Spare::new();
-        let contents =
-            Arc::new(Contents::new(BinaryArray::from_iter_values([[0; 1_000]]), Timestamp::MIN));
+        let contents = Arc::new(Contents::new(1, Timestamp::MIN));
         let (size, cache) = (contents.bytes(), ColumnCache::new(2 * contents.bytes(), 1, &SPARE));
         let blocks = Blocks::new(&cache);
         SPARE.offer(3 * size);

@@ -9,7 +9,7 @@ use common::datum::Datum;
 use common::ids::Timestamp;
 use common::row::RowError;
 use common::types::SqlType;
-use table_files::PlainRows;
+use table_files::{PlainRows, Projection, Width};
 
 /// A builder has room for so many rows at first.
 const FIRST_ROWS: usize = 1_024;
@@ -43,6 +43,17 @@ impl RowLayout {
         Self { types: self.types.clone(), missing: self.missing.clone(), columns }
     }
 
+    /// The columns that table files must give.
+    pub(crate) fn projection(&self) -> Projection {
+        let mut columns: Vec<_> = self.types.iter().map(|ty| (Width::of(*ty), false)).collect();
+        for column in &self.columns {
+            if let RowColumn::Stored(position) = column {
+                columns[*position].1 = true;
+            }
+        }
+        Projection { columns }
+    }
+
     /// What decides how a stored column reads: its type, and what stands for it in rows that are
     /// too short.
     pub(crate) fn reading(&self, position: usize) -> (SqlType, &Datum) {
@@ -60,8 +71,9 @@ pub struct RowColumns {
     versions: Option<UInt64Builder>,
     xmins: Option<UInt32Builder>,
     stored_bytes: usize,
-    /// Buffers for the values of a table file.
+    /// Buffers for the keys and values of a table file.
     numbers: Vec<i64>,
+    key: Vec<u8>,
     value: Vec<u8>,
 }
 
@@ -98,8 +110,20 @@ impl RowColumns {
         let keys = layout.columns.contains(&RowColumn::Key).then(BinaryBuilder::new);
         let versions = layout.columns.contains(&RowColumn::Version).then(UInt64Builder::new);
         let xmins = layout.columns.contains(&RowColumn::Xmin).then(UInt32Builder::new);
-        let (columns, numbers, value) = (layout.columns.clone(), Vec::new(), Vec::new());
-        Self { columns, positions, stored, keys, versions, xmins, stored_bytes: 0, numbers, value }
+        let (columns, (stored_bytes, numbers, key, value)) =
+            (layout.columns.clone(), Default::default());
+        Self {
+            columns,
+            positions,
+            stored,
+            keys,
+            versions,
+            xmins,
+            stored_bytes,
+            numbers,
+            key,
+            value,
+        }
     }
 
     /// Rows collected since the last [`Self::finish`].
@@ -134,12 +158,11 @@ impl RowColumns {
         self.xmins.is_none()
     }
 
-    /// Takes rows of a table file. `key` gives the key of each by its index among them.
+    /// Takes rows of a table file.
     #[inline]
-    pub(crate) fn append_plain<'k>(
+    pub(crate) fn append_plain(
         &mut self,
         plain: &PlainRows<'_>,
-        key: impl Fn(usize) -> &'k [u8],
         versions: &[u64],
     ) -> Result<(), RowError> {
         let (rows, numbers, value) = (&plain.rows, &mut self.numbers, &mut self.value);
@@ -151,15 +174,23 @@ impl RowColumns {
             if column.append_numbers(rows.clone(), numbers) && sink.append_integers(numbers) {
                 return Ok(());
             }
+            numbers.clear();
+            value.clear();
+            if let Some(dictionary) = column.append_codes(rows.clone(), numbers, value) {
+                let values = numbers.iter().filter_map(|code| dictionary.get(*code as usize));
+                self.stored_bytes += values.map(|it| it.len()).sum::<usize>();
+                return sink.append_coded(&dictionary, numbers);
+            }
             rows.clone().try_for_each(|row| {
                 value.clear();
-                let has_value = column.append(row, || key(row - rows.start), value);
+                let key = &mut self.key;
+                let has_value = column.append(row, move || plain.key(row, key), value);
                 self.stored_bytes += value.len();
                 sink.append(has_value.then_some(value))
             })
         })?;
         if let Some(keys) = &mut self.keys {
-            (0..rows.len()).for_each(|index| keys.append_value(key(index)));
+            rows.clone().for_each(|row| keys.append_value(plain.key(row, &mut self.key)));
         }
         if let Some(own) = &mut self.versions {
             own.append_slice(versions);

@@ -8,6 +8,7 @@
 //! | `log/<position>.seg` | frames | `SYNCED` |
 //! | `base/<shard>.redb` | the manifest of a shard's table files, and the small ones | `CHECKPOINT` |
 //! | `base/<shard>-<id>.table` | a table file | its id, which seeds its checksums, and its length in the manifest |
+//! | `SCRUB` | how far an unfinished scrub has come | nothing: without it the scrub begins again |
 //! | `LOCK` | locked while an engine is open | |
 //! | `RESERVE` | disk space for the day when there is no other | |
 //!

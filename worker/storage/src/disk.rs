@@ -6,6 +6,7 @@
 use std::fmt::Debug;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,6 +35,12 @@ const BLOCK_BYTES: u64 = 512;
 pub trait DiskFile: Send + Sync + Debug {
     /// Reads exactly the buffer's length; the end of the file before that is an error.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+    /// The same for a reader that will need the next `ahead` bytes too.
+    fn read_onward(&self, buffer: &mut [u8], offset: u64, _ahead: u64) -> io::Result<()> {
+        self.read_at(buffer, offset)
+    }
+    /// From now on only [`Self::read_onward`] reads ahead.
+    fn stop_reading_ahead(&self) {}
     /// Writes all bytes.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Makes every write so far durable, with the length.
@@ -57,9 +64,10 @@ pub trait DiskFile: Send + Sync + Debug {
     fn allocated(&self) -> io::Result<u64> {
         self.len()
     }
-    /// Takes disk space for the first `len` bytes of a file whose contents do not matter.
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        self.write_zeros(0, len)
+    /// Takes disk space for a range that has only zeros, or lies beyond the file's end. Where it
+    /// can, it writes nothing.
+    fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        self.write_zeros(offset, len)
     }
     /// Returns the disk space of a range to the file system; the range then reads as zeros.
     fn punch_hole(&self, _offset: u64, _len: u64) -> io::Result<()> {
@@ -127,14 +135,30 @@ fn read_cached(_: &File, _: &mut [u8], _: u64) -> Option<usize> {
     None
 }
 
+/// Makes the operating system begin to read some bytes. It is only advice, so it cannot fail.
+#[cfg(target_os = "linux")]
+fn read_ahead(file: &File, offset: u64, len: NonZeroU64) {
+    _ = rustix::fs::fadvise(file, offset, Some(len), rustix::fs::Advice::WillNeed);
+}
+
+#[cfg(not(target_os = "linux"))]
+fn read_ahead(_: &File, _: u64, _: NonZeroU64) {}
+
 impl DiskFile for File {
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        self.read_onward(buffer, offset, 0)
+    }
+
     /// Short reads run on the runtime's threads. One that must wait for the disk hands the thread's
     /// other tasks to another thread, so more of them can be in flight than there are cores.
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+    fn read_onward(&self, buffer: &mut [u8], offset: u64, ahead: u64) -> io::Result<()> {
         let cached = match read_cached(self, buffer, offset) {
             Some(bytes) if bytes == buffer.len() => return Ok(()),
             cached => cached.filter(|_| tasks::may_block_here()),
         };
+        if let Some(ahead) = NonZeroU64::new(ahead) {
+            read_ahead(self, offset, ahead.saturating_add(buffer.len() as u64));
+        }
         let Some(bytes) = cached else { return self.read_exact_at(buffer, offset) };
         let mut read = || self.read_exact_at(&mut buffer[bytes..], offset + bytes as u64);
         let take = |left: usize| left.checked_sub(1);
@@ -144,6 +168,11 @@ impl DiskFile for File {
         let outcome = tasks::block_here(read);
         HANDOFFS.fetch_add(1, Ordering::Relaxed);
         outcome
+    }
+
+    #[cfg(target_os = "linux")]
+    fn stop_reading_ahead(&self) {
+        _ = rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::Random);
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -167,9 +196,9 @@ impl DiskFile for File {
     }
 
     #[cfg(target_os = "linux")]
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(self, rustix::fs::FallocateFlags::empty(), 0, len) {
-            Err(rustix::io::Errno::OPNOTSUPP) => self.write_zeros(0, len),
+    fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
+        match rustix::fs::fallocate(self, rustix::fs::FallocateFlags::empty(), offset, len) {
+            Err(rustix::io::Errno::OPNOTSUPP) => self.write_zeros(offset, len),
             result => Ok(result?),
         }
     }

@@ -21,13 +21,17 @@ use crate::sync_marker::{self, Mark};
 
 const SEAL: Seal = Seal { key: 1, from: LogPosition(0) };
 
-/// Reads the bytes as a segment of the log, and as the body of a frame. What is decoded must
+/// Reads the bytes as a segment of the log, and as a plain and a compressed body. What is decoded must
 /// survive encoding and decoding.
 pub fn log_frames(bytes: &[u8]) {
     replay(bytes.to_vec());
-    let mut segment = [&[0; HEADER], bytes].concat();
-    codec::write_header(&mut segment, LogPosition(0), LogPosition(0), SEAL);
-    for frame in replay(segment) {
+    let framed = |length: &[u8], gap: usize| {
+        let mut segment = [&[0; HEADER], length, bytes, &vec![0; gap]].concat();
+        codec::write_header(&mut segment, gap, LogPosition(0), LogPosition(0), SEAL);
+        replay(segment)
+    };
+    let as_compressed = framed(&(bytes.len() as u32).to_le_bytes(), 1 + bytes.len());
+    for frame in framed(&[], 0).into_iter().chain(as_compressed) {
         let mut encoded = Vec::new();
         codec::encode_frame(&frame, LogPosition(0), LogPosition(0), SEAL, &mut encoded);
         assert!(encoded.len() <= HEADER + codec::body_bound(&frame));

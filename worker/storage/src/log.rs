@@ -325,10 +325,8 @@ impl Segment {
                 chunk = self.read(position, left.min(READ_BYTES.max(header.len())))?;
             }
             let bytes = chunk.split_to(HEADER + header.body);
-            if !header.verify(&bytes, self.seal) {
-                return Ok(position);
-            }
-            let frame = codec::decode_body(&bytes.slice(HEADER..))
+            let Some(body) = header.verified_body(&bytes, self.seal) else { return Ok(position) };
+            let frame = codec::decode_body(&body)
                 .ok_or_else(|| self.corrupt(position, "a frame with unknown content"))?;
             position += header.len();
             if visit(LogPosition(position), frame)?.is_break() {

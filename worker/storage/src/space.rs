@@ -136,7 +136,7 @@ impl Space {
             _ if wanted == before || self.reserve_bytes == 0 => false,
             _ if self.is_low() => wanted < before,
             Some(file) if wanted < before => file.set_len(len).is_ok(),
-            Some(file) => self.has(wanted - before) && file.allocate(len).is_ok(),
+            Some(file) => self.has(wanted - before) && file.allocate(0, len).is_ok(),
             None => false,
         };
         if is_fitted {
@@ -235,7 +235,7 @@ impl Space {
             *reserve = self.disk.create(&self.directory.join(FILE)).ok();
         }
         reserve.as_ref().is_some_and(|file| {
-            let is_taken = file.allocate(self.whole_reserve()).is_ok();
+            let is_taken = file.allocate(0, self.whole_reserve()).is_ok();
             if !is_taken && let Err(error) = file.set_len(0) {
                 tracing::debug!(
                     %error,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use common::ids::{OwnWrites, RelationId, Timestamp, TransactionId};
 use table_files::KeySpan;
 
-use crate::base::BaseView;
+use crate::base::{BaseView, Needs};
 use crate::columns::RowLayout;
 use crate::error::StorageError;
 use crate::memtable::Memtable;
@@ -237,7 +237,21 @@ impl View {
         visit: &mut Visitor<'_>,
     ) -> Result<ScanEnd, StorageError> {
         let reader = Reader::new(&self.transactions, at, own);
-        scan::scan(&self.layers, range, reader, visit)
+        scan::scan(&self.layers, range, reader, None, visit)
+    }
+
+    /// As [`Self::scan`] without own writes. The stored columns that `layout` does not want may
+    /// read as NULL.
+    pub fn scan_projected(
+        &self,
+        range: ScanRange<'_>,
+        at: Timestamp,
+        layout: &RowLayout,
+        visit: &mut Visitor<'_>,
+    ) -> Result<ScanEnd, StorageError> {
+        let needs = Needs { runs: None, columns: Some(&layout.projection()) };
+        let reader = Reader::new(&self.transactions, at, None);
+        scan::scan(&self.layers, range, reader, Some(&needs), visit)
     }
 
     /// As [`Self::scan`], forward, with columns where the base has (or now gets) them and rows

@@ -157,6 +157,19 @@ impl Column {
         true
     }
 
+    /// Appends for each of some rows its position in the dictionary that it returns, which lies in
+    /// `buffer`. It is `None` unless the block has no NULL, and fewer distinct strings than those
+    /// rows.
+    pub fn append_codes<'b>(
+        &self,
+        rows: Range<usize>,
+        out: &mut Vec<i64>,
+        buffer: &'b mut Vec<u8>,
+    ) -> Option<Vec<&'b [u8]>> {
+        let (Values::Strings(strings), None) = (&self.values, &self.present) else { return None };
+        strings.append_codes(rows, out, buffer)
+    }
+
     /// Appends a row's value as the row stores it, without a length. It returns false for NULL.
     /// `key` gives the row's key, if the value is a part of that.
     #[inline]

@@ -15,7 +15,8 @@
 //! summary, or nothing if its owner has kept those.
 //!
 //! A read by key takes the root, a filter, an index page and a block, all through the cache. Scans
-//! of columns and merges leave no blocks in the cache.
+//! of columns and merges leave no blocks in the cache. Reading ahead ends with the section, so a scan
+//! of narrow columns takes no wide ones from the disk.
 //!
 //! A file names no directory, shard or relation, so it can be shipped and shared as it is.
 
@@ -51,10 +52,18 @@ pub use summary::FileSummary;
 pub use survey::ColumnBounds;
 pub use writer::{FileOptions, FileWriter};
 
+/// How far a reader that goes on has a section read ahead.
+const READ_AHEAD_BYTES: u64 = 1 << 20;
+
 /// Where the bytes of a file are.
 pub trait Source: Send + Sync + Debug {
     /// Reads exactly this range.
     fn read(&self, range: Range<u64>) -> io::Result<Bytes>;
+
+    /// The same for a reader that will need the next `ahead` bytes too.
+    fn read_onward(&self, range: Range<u64>, _ahead: u64) -> io::Result<Bytes> {
+        self.read(range)
+    }
 }
 
 impl Source for Bytes {
@@ -163,7 +172,7 @@ impl File {
             let page = self.page(Section::Index, root.groups.page(Section::Index, group))?;
             let index = IndexPage::parse(&page)?;
             for section in [Section::Narrow, Section::Wide] {
-                let pages = self.pages(section, index.all_pages(section))?;
+                let pages = self.pages(section, index.all_pages(section), Access::Sequential)?;
                 *budget = budget.saturating_sub(pages.bytes.len() as u64);
                 for page in (0..index.count).map(|block| index.page(section, block)) {
                     if !page.is_empty() {
@@ -193,19 +202,24 @@ impl File {
         if group == root.groups.count {
             return Ok(false);
         }
-        let filter =
-            self.cached_bytes(Section::Filter, root.groups.page(Section::Filter, group))?;
+        let page = root.groups.page(Section::Filter, group);
+        let filter = self.cached_bytes(Section::Filter, page, Access::Random)?;
         Ok(filter::may_have(&filter, prefix))
     }
 
     fn root(&self) -> Result<Arc<Root>> {
-        self.cached(Section::Root, self.footer.whole(Section::Root), |page| {
+        self.cached(Section::Root, self.footer.whole(Section::Root), Access::Random, |page| {
             Root::parse(page).map(|root| (root.extra_bytes(), root))
         })
     }
 
-    fn cached_bytes(&self, section: Section, page: Range<u64>) -> Result<Arc<Bytes>> {
-        self.cached(section, page, |page| Ok((0, page.clone())))
+    fn cached_bytes(
+        &self,
+        section: Section,
+        page: Range<u64>,
+        access: Access,
+    ) -> Result<Arc<Bytes>> {
+        self.cached(section, page, access, |page| Ok((0, page.clone())))
     }
 
     /// A page through the cache. `parse` also returns what it has allocated.
@@ -213,23 +227,31 @@ impl File {
         &self,
         section: Section,
         page: Range<u64>,
+        access: Access,
         parse: impl FnOnce(&Bytes) -> Result<(usize, T)>,
     ) -> Result<Arc<T>> {
         let offset = self.footer.place(section, page.clone())?.start;
         self.cache.get((self.number, offset), || {
-            let page = self.page(section, page)?;
+            let page = self.pages(section, page.clone(), access)?.unseal(&self.footer, page)?;
             parse(&page).map(|(extra, parsed)| (parsed, page.len() + extra))
         })
     }
 
     fn page(&self, section: Section, page: Range<u64>) -> Result<Bytes> {
-        self.pages(section, page.clone())?.unseal(&self.footer, page)
+        self.pages(section, page.clone(), Access::Once)?.unseal(&self.footer, page)
     }
 
     /// Reads neighbouring pages at once.
-    fn pages(&self, section: Section, range: Range<u64>) -> Result<Pages> {
+    fn pages(&self, section: Section, range: Range<u64>, access: Access) -> Result<Pages> {
         let place = self.footer.place(section, range.clone())?;
-        let bytes = if place.is_empty() { Bytes::new() } else { self.source.read(place)? };
+        let bytes = match access {
+            _ if place.is_empty() => Bytes::new(),
+            Access::Random | Access::Once => self.source.read(place)?,
+            Access::Onward | Access::Sequential => {
+                let rest = self.footer.whole(section).end - range.end;
+                self.source.read_onward(place, rest.min(READ_AHEAD_BYTES))?
+            }
+        };
         Ok(Pages { section, start: range.start, bytes })
     }
 }

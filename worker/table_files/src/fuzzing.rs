@@ -138,9 +138,10 @@ fn read_columns(runs: &Runs) -> Result<()> {
         if !cursor.step()? {
             break;
         }
-        let Some(plain) = cursor.plain_rows(|_, _| true)? else { continue };
+        let Some(plain) = cursor.plain_rows(|_| true)? else { continue };
         for column in (0..WIDTHS.len()).filter_map(|column| plain.column(column)) {
             column.append_numbers(plain.rows.clone(), &mut Vec::new());
+            column.append_codes(plain.rows.clone(), &mut Vec::new(), &mut Vec::new());
             for row in plain.rows.clone() {
                 column.append(row, || [0; 16], &mut Vec::new());
             }

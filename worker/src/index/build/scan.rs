@@ -111,7 +111,7 @@ impl Build {
                 if made.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             };
             let view = self.core.engine.view(partition.shard);
-            end = view.scan(range, Timestamp::MAX, None, &mut visit)?;
+            end = view.scan_projected(range, Timestamp::MAX, &self.maker.layout(), &mut visit)?;
             made?;
             next = match end {
                 ScanEnd::Done => hi.filter(|hi| span.hi.as_ref() != Some(hi)),

@@ -4,7 +4,7 @@ use std::iter::Peekable;
 use std::sync::Arc;
 
 use common::ids::{RelationId, Timestamp};
-use table_files::{Access, Fate, KeySpan, Retention, Runs, Stamp};
+use table_files::{Access, Fate, KeySpan, Projection, Retention, Runs, Stamp};
 
 use super::BaseView;
 use super::resident::Vacancy;
@@ -18,6 +18,31 @@ const PATCHED_BYTES_MAX: usize = 2 * LEAF_BYTES;
 const RESIDENT_BYTES_MAX: usize = 16 * LEAF_BYTES;
 /// The size of a small version, for sizing buffers.
 const SMALL_VERSION_BYTES: usize = 48;
+
+/// What a scan needs of the table files. A leaf that was read for less than all is not shared.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Needs<'a> {
+    /// Only these of the relation's files.
+    pub(crate) runs: Option<&'a Runs>,
+    pub(crate) columns: Option<&'a Projection>,
+}
+
+/// One read of versions into a leaf.
+#[derive(Clone, Copy)]
+pub(crate) struct LeafRead<'a> {
+    pub(crate) reverse: bool,
+    /// It takes at least one version, and more until the leaf has so many bytes.
+    pub(crate) bytes: usize,
+    pub(crate) access: Access,
+    pub(crate) needs: Option<&'a Needs<'a>>,
+}
+
+impl LeafRead<'_> {
+    /// Of whole rows, for a reader that may stop soon.
+    pub(crate) fn short(reverse: bool, bytes: usize) -> Self {
+        Self { reverse, bytes, access: Access::Random, needs: None }
+    }
+}
 
 impl BaseView {
     /// Looks at the resident leaf with the place that is sought, and at its rank there.
@@ -57,9 +82,10 @@ impl BaseView {
             Seek::Before(position) => position,
         };
         let (lo, hi) = (leaf.lo.position(), leaf.hi.as_ref().map(Fence::position));
-        let first = self.read(relation, (lo, middle), true, LEAF_BYTES / 2, versions).ok()?;
-        let rest =
-            middle.map(|middle| self.read(relation, (middle, hi), false, LEAF_BYTES, versions));
+        let (back, on) =
+            (LeafRead::short(true, LEAF_BYTES / 2), LeafRead::short(false, LEAF_BYTES));
+        let first = self.read(relation, (lo, middle), back, versions).ok()?;
+        let rest = middle.map(|middle| self.read(relation, (middle, hi), on, versions));
         leaf.hi = rest.transpose().ok()?.flatten().or(leaf.hi);
         leaf.lo = first.unwrap_or(leaf.lo);
         if versions.bytes() > RESIDENT_BYTES_MAX {
@@ -153,17 +179,16 @@ impl BaseView {
         stays.then_some(Leaf { generation: self.generation, ..patched })
     }
 
-    /// A leaf for one reader: about so many bytes from one end of `lo..hi`.
+    /// A leaf for one reader, from one end of `lo..hi`.
     pub(crate) fn read_leaf(
         &self,
         relation: RelationId,
         (lo, hi): (Position<'_>, Option<Position<'_>>),
-        reverse: bool,
-        bytes: usize,
+        read: LeafRead<'_>,
     ) -> Result<Leaf, StorageError> {
-        let mut versions = buffer(bytes);
-        let edge = self.read(relation, (lo, hi), reverse, bytes, &mut versions)?;
-        let (first, end) = if reverse { (edge, None) } else { (None, edge) };
+        let mut versions = buffer(read.bytes);
+        let edge = self.read(relation, (lo, hi), read, &mut versions)?;
+        let (first, end) = if read.reverse { (edge, None) } else { (None, edge) };
         Ok(Leaf::new(
             versions,
             first.unwrap_or_else(|| lo.to_fence()),
@@ -171,26 +196,31 @@ impl BaseView {
         ))
     }
 
-    /// Adds versions of `lo..hi` at the end of `out`, or in reverse at its start: at least one, and
-    /// more until it has `bytes_max`. Returns where it has stopped, unless it has read all.
+    /// Adds versions of `lo..hi` at the end of `out`, or in reverse at its start. Returns where it
+    /// has stopped, unless it has read all.
     fn read(
         &self,
         relation: RelationId,
         (lo, hi): (Position<'_>, Option<Position<'_>>),
-        reverse: bool,
-        bytes_max: usize,
+        LeafRead { reverse, bytes: bytes_max, access, needs }: LeafRead<'_>,
         out: &mut Sorted,
     ) -> Result<Option<Fence>, StorageError> {
-        let Some(runs) = self.runs(relation).filter(|_| hi.is_none_or(|hi| lo < hi)) else {
+        let Needs { runs, columns } = needs.copied().unwrap_or_default();
+        let Some(runs) =
+            runs.or_else(|| self.runs(relation)).filter(|_| hi.is_none_or(|hi| lo < hi))
+        else {
             return Ok(None);
         };
         let after = hi.filter(|hi| hi.at != Timestamp::MAX).map(|hi| successor(hi.key));
         let keys = KeySpan { lo: lo.key, hi: after.as_deref().or(hi.map(|hi| hi.key)) };
         let cursor = match if reverse { hi } else { Some(lo) } {
-            Some(start) => runs.cursor_from(keys, reverse, (start.key, start.at)),
-            None => runs.cursor(keys, reverse, Access::Random),
+            Some(start) => runs.cursor_from(keys, reverse, access, (start.key, start.at)),
+            None => runs.cursor(keys, reverse, access),
         };
         let (mut cursor, before) = (cursor.map_err(self.error())?, out.len());
+        if let Some(columns) = columns {
+            cursor = cursor.projected(columns);
+        }
         while cursor.step().map_err(self.error())? {
             let position = Position { key: cursor.key(), at: cursor.stamp().written };
             if if reverse { position < lo } else { hi.is_some_and(|hi| hi <= position) } {

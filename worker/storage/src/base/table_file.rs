@@ -90,9 +90,11 @@ impl OnDisk {
         self.kept.get().map_or_else(open, |file| Ok(Arc::clone(file)))
     }
 
+    /// The operating system would read ahead across the file's sections, and after reads by key.
     fn keep(&self, file: Arc<dyn DiskFile>) {
         let take = |left: u64| left.checked_sub(1);
         if DESCRIPTORS_LEFT.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+            file.stop_reading_ahead();
             self.kept.get_or_init(|| file);
         }
     }
@@ -112,11 +114,15 @@ enum Place {
 
 impl Source for Place {
     fn read(&self, range: Range<u64>) -> io::Result<Bytes> {
+        self.read_onward(range, 0)
+    }
+
+    fn read_onward(&self, range: Range<u64>, ahead: u64) -> io::Result<Bytes> {
         let read = match self {
             Self::Store(store, id) => store.read_small(*id, range),
             Self::Disk(file) => file.handle().and_then(|handle| {
                 let mut bytes = vec![0; (range.end - range.start) as usize];
-                let read = handle.read_at(&mut bytes, range.start);
+                let read = handle.read_onward(&mut bytes, range.start, ahead);
                 read.map_err(StorageError::unread(&file.path, range.start)).map(|()| bytes.into())
             }),
         };

@@ -265,11 +265,11 @@ impl DiskFile for FaultFile {
         self.file.allocated()
     }
 
-    fn allocate(&self, len: u64) -> io::Result<()> {
+    fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
         let mut state = self.state.lock();
-        self.check_room(&state, usize::try_from(len).unwrap_or(usize::MAX), 0)?;
+        self.check_room(&state, usize::try_from(len).unwrap_or(usize::MAX), offset)?;
         state.step()?;
-        self.file.allocate(len)
+        self.file.allocate(offset, len)
     }
 
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {

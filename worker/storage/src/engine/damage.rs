@@ -7,15 +7,35 @@ use table_files::{FileId, KeySpan};
 
 use super::Engine;
 use crate::base::BaseView;
+use crate::directory;
 use crate::error::StorageError;
+
+/// The file with the position of a scrub that is under way.
+const SCRUB: &str = "SCRUB";
+const SCRUB_MAGIC: [u8; 4] = *b"PSC\x01";
 
 /// How far a scrub has come. It holds no file, so a scrub may take any time. It goes through the
 /// files of a relation by their ids, and may leave out those that are written meanwhile.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct ScrubPosition {
     shard: usize,
     /// The file with which it goes on, and the group of blocks in that.
     next: Option<(RelationId, FileId, usize)>,
+}
+
+impl ScrubPosition {
+    fn encode(self) -> Vec<u8> {
+        let (relation, file, group) = self.next.unwrap_or((RelationId(0), FileId(0), 0));
+        let numbers = [self.shard as u64, relation.0.into(), group as u64];
+        directory::encode_record(SCRUB_MAGIC, &numbers, &file.0.to_le_bytes())
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let ([shard, relation, group], file) = directory::decode_record(SCRUB_MAGIC, bytes)?;
+        let file = FileId(u128::from_le_bytes(file.try_into().ok()?));
+        let next = Some((RelationId(relation.try_into().ok()?), file, group.try_into().ok()?));
+        Some(Self { shard: shard.try_into().ok()?, next })
+    }
 }
 
 impl Engine {
@@ -42,6 +62,21 @@ impl Engine {
             from.shard += 1;
         }
         Ok(None)
+    }
+
+    /// Where the last scrub was interrupted; otherwise, or if that is unreadable, the beginning.
+    pub fn saved_scrub(&self) -> ScrubPosition {
+        let bytes = self.shared.disk.read(&self.shared.directory.join(SCRUB));
+        bytes.ok().and_then(|bytes| ScrubPosition::decode(&bytes)).unwrap_or_default()
+    }
+
+    /// Stores the position of a scrub, or that it has ended. A failure only repeats some work.
+    pub fn save_scrub(&self, position: Option<ScrubPosition>) {
+        let (disk, folder) = (&*self.shared.disk, &self.shared.directory);
+        let Some(position) = position else { return directory::discard(disk, &folder.join(SCRUB)) };
+        if let Err(error) = directory::write_file(disk, folder, SCRUB, &position.encode()) {
+            tracing::debug!(%error, "the position of a scrub was not saved");
+        }
     }
 
     pub(super) fn note_damage(&self, error: &StorageError) {

@@ -4,6 +4,11 @@
 //! length to make durable, and a full disk is noticed before any frame of an append is in the file.
 //! Some zeros are always left over, for the frames that end transactions and drop tables.
 //!
+//! Writing those zeros would double the bytes of a load. So around large frames the space is only
+//! allocated, and their [gaps](crate::codec) are never written. Once short frames follow each other
+//! again, zeros are written ahead of them: each first write into an allocated block makes a sync
+//! wait for the file system's journal.
+//!
 //! Short frames of open transactions are held back in memory, and written with the next frame of
 //! another kind. So a small transaction costs one write, however many statements it has.
 //!
@@ -11,6 +16,7 @@
 //! that fails too, or a sync does, the error is [`StorageError::InDoubt`] and the writer is
 //! poisoned, since the operating system may have lost any unsynced byte.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -54,9 +60,15 @@ pub(crate) struct LogWriter {
     next: Option<Arc<Segment>>,
     /// Up to this position the last segment's file exists.
     allocated: u64,
+    /// Up to this position its zeros have been written.
+    zeroed: u64,
+    /// The end of the last large append, unless there was none.
+    large_end: Option<u64>,
     end: u64,
     /// The frames before `end` that are held back.
     buffer: Vec<u8>,
+    /// The gaps of the compressed ones among them.
+    gaps: Vec<Range<usize>>,
     poisoned: Option<String>,
 }
 
@@ -92,8 +104,11 @@ impl LogWriter {
             segment,
             next: None,
             allocated: 0,
+            zeroed: 0,
+            large_end: None,
             end: 0,
             buffer: Vec::new(),
+            gaps: Vec::new(),
             poisoned: None,
         }
     }
@@ -115,7 +130,7 @@ impl LogWriter {
             );
         }
         self.allocated = segment.file_end()?;
-        self.end = end;
+        (self.end, self.zeroed) = (end, self.allocated);
         self.files.durable.store(end, Ordering::Release);
         Ok(())
     }
@@ -161,23 +176,21 @@ impl LogWriter {
         let mut ends = Vec::with_capacity(frames.len());
         for frame in frames {
             let position = LogPosition(start + self.buffer.len() as u64);
-            codec::encode_frame(
-                frame,
-                position,
-                self.files.end(),
-                self.files.seal,
-                &mut self.buffer,
-            );
+            let (durable, seal) = (self.files.end(), self.files.seal);
+            self.gaps.extend(codec::encode_frame(frame, position, durable, seal, &mut self.buffer));
             ends.push(LogPosition(start + self.buffer.len() as u64));
         }
         let added = (self.buffer.len() - held) as u64;
-        let mut written = self.make_room(added, demand);
+        let mut written = self.make_room(added, demand).and_then(|()| self.write_ahead(added));
         if written.is_ok() && !(may_hold && self.buffer.len() <= HELD_BYTES_MAX) {
             written = self.put(start);
         }
         match written {
             Ok(()) => self.end += added,
-            Err(_) => self.buffer.truncate(held),
+            Err(_) => {
+                self.buffer.truncate(held);
+                self.gaps.retain(|gap| gap.end <= held);
+            }
         }
         self.buffer.shrink_to(BUFFER_BYTES_MAX);
         written.map(|()| ends)
@@ -244,6 +257,9 @@ impl LogWriter {
 
     /// Sees to it that the file has zeros for `len` more bytes.
     fn make_room(&mut self, len: u64, demand: Demand) -> Result<(), StorageError> {
+        if len >= codec::large_bytes() as u64 {
+            self.large_end = Some(self.end + len);
+        }
         let needed = self.end + len + if demand == Demand::Control { 0 } else { self.growth_min() };
         if needed <= self.allocated {
             return Ok(());
@@ -268,21 +284,49 @@ impl LogWriter {
             .clamp(GROWTH_MIN, GROWTH_MAX)
             .min(self.segment_bytes)
             .min(spare / AVAILABLE_PART);
-        let offset = self.allocated - segment.first;
-        let end = needed + ahead - segment.first;
-        let piece = ZEROS_BYTES.max(self.buffer.len() as u64).next_power_of_two();
-        let zeroed = (offset / piece..end.div_ceil(piece)).try_for_each(|number| {
-            let from = offset.max(number * piece);
-            segment.file.write_zeros(from, end.min((number + 1) * piece) - from)
-        });
-        if let Err(error) = zeroed {
+        let (offset, more) = (self.allocated - segment.first, self.allocated..needed + ahead);
+        let is_written = self.short_bytes() >= ZEROS_BYTES;
+        let extended = match is_written {
+            true => self.write_zeros(more.clone()),
+            false => segment.file.allocate(offset, more.end - more.start),
+        };
+        if let Err(error) = extended {
             if let Err(error) = segment.file.set_len(offset) {
                 tracing::debug!(%error, "a segment keeps zeros that it does not need");
             }
             return Err(StorageError::io("extend", &segment.path)(error));
         }
-        self.allocated = needed + ahead;
+        if is_written && self.zeroed == more.start {
+            self.zeroed = more.end;
+        }
+        self.allocated = more.end;
         Ok(())
+    }
+
+    /// The bytes of the short appends since the last large one.
+    fn short_bytes(&self) -> u64 {
+        self.large_end.map_or(u64::MAX, |large_end| self.end.saturating_sub(large_end))
+    }
+
+    /// Before `len` more bytes of a run of short frames, writes zeros into the allocated space: as
+    /// many as the run has had bytes.
+    fn write_ahead(&mut self, len: u64) -> Result<(), StorageError> {
+        if self.end + len <= self.zeroed || self.short_bytes() < ZEROS_BYTES {
+            return Ok(());
+        }
+        let end = self.allocated.min(self.end + len + self.short_bytes().min(GROWTH_MAX));
+        self.write_zeros(self.zeroed.max(self.end)..end)
+            .map_err(StorageError::io("extend", &self.segment.path))?;
+        self.zeroed = end;
+        Ok(())
+    }
+
+    fn write_zeros(&self, positions: Range<u64>) -> std::io::Result<()> {
+        let [start, end] = [positions.start, positions.end].map(|it| it - self.segment.first);
+        (start / ZEROS_BYTES..end.div_ceil(ZEROS_BYTES)).try_for_each(|number| {
+            let from = start.max(number * ZEROS_BYTES);
+            self.segment.file.write_zeros(from, end.min((number + 1) * ZEROS_BYTES) - from)
+        })
     }
 
     /// Writes the buffer, which begins at that position, and empties it.
@@ -293,7 +337,12 @@ impl LogWriter {
             "frames are written only into the allocated part of the last segment",
         );
         let offset = start - segment.first;
-        if let Err(error) = segment.file.write_at(&self.buffer, offset) {
+        let starts = [0].into_iter().chain(self.gaps.iter().map(|gap| gap.end));
+        let ends = self.gaps.iter().map(|gap| gap.start).chain([self.buffer.len()]);
+        let written = starts.zip(ends).filter(|(from, to)| from < to).try_for_each(|(from, to)| {
+            segment.file.write_at(&self.buffer[from..to], offset + from as u64)
+        });
+        if let Err(error) = written {
             let error = StorageError::io("write", &segment.path)(error);
             let is_void = segment
                 .file
@@ -303,6 +352,7 @@ impl LogWriter {
             return Err(if is_void { error } else { self.in_doubt(error) });
         }
         self.buffer.clear();
+        self.gaps.clear();
         telemetry::metrics::METRICS.log_bytes.inc_by(len);
         Ok(())
     }
@@ -353,6 +403,7 @@ impl LogWriter {
         }
         self.files.segments.write().insert(next.first, Arc::clone(&next));
         (self.segment, self.next, self.allocated) = (next, None, self.end + self.growth_min());
+        self.zeroed = self.allocated;
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use common::ids::{Timestamp, TransactionId};
-use table_files::{Access, FileSummary};
+use table_files::{Access, FileSummary, Runs};
 
 use super::merge::Merge;
 use super::{Layers, Outcome, ScanRange, TransactionTable, Undone};
@@ -14,7 +14,7 @@ use crate::memtable::Dropped;
 struct Judge<'a> {
     transactions: &'a TransactionTable,
     since: Timestamp,
-    own: TransactionId,
+    own: Option<TransactionId>,
     last: Option<(TransactionId, Outcome, Undone)>,
 }
 
@@ -23,7 +23,7 @@ impl Judge<'_> {
     /// for those at or below it, so this one is above.
     fn is_change(&mut self, written: Timestamp, tag: Option<TransactionId>) -> bool {
         let Some(transaction) = tag else { return written > self.since };
-        if transaction == self.own {
+        if Some(transaction) == self.own {
             return false;
         }
         if self.last.as_ref().is_none_or(|last| last.0 != transaction) {
@@ -44,6 +44,10 @@ impl Judge<'_> {
             || file.tags.keys().any(|tag| self.is_change(Timestamp::MIN, Some(*tag)))
     }
 
+    fn changed_files(&mut self, runs: &Runs, range: ScanRange<'_>) -> Runs {
+        runs.only(range.keys(), |slice| self.may_be_in(slice.file.summary()))
+    }
+
     /// It reads only the keys and stamps of the files that may have a change.
     fn is_in_base(
         &mut self,
@@ -57,10 +61,10 @@ impl Judge<'_> {
         if !runs.slices(range.keys()).any(|slice| self.may_be_in(slice.file.summary())) {
             return Ok(false);
         }
-        let runs = runs.only(range.keys(), |slice| self.may_be_in(slice.file.summary()));
+        let runs = self.changed_files(runs, range);
         let runs =
             drops.iter().flat_map(|it| it.iter()).fold(runs, |runs, it| runs.without(it.keys()));
-        let mut cursor = runs.cursor(range.keys(), false, Access::Random).map_err(base.error())?;
+        let mut cursor = runs.cursor(range.keys(), false, Access::Onward).map_err(base.error())?;
         while cursor.step().map_err(base.error())? {
             if self.is_change(cursor.stamp().written, cursor.stamp().tag) {
                 return Ok(true);
@@ -68,6 +72,16 @@ impl Judge<'_> {
         }
         Ok(false)
     }
+}
+
+/// The files in a range that may have a version which is committed or prepared after `since`.
+pub(super) fn files_changed_since(
+    runs: &Runs,
+    transactions: &TransactionTable,
+    range: ScanRange<'_>,
+    since: Timestamp,
+) -> Runs {
+    Judge { transactions, since, own: None, last: None }.changed_files(runs, range)
 }
 
 /// See [`super::View::has_changed`].
@@ -78,7 +92,7 @@ pub(super) fn has_changed(
     since: Timestamp,
     own: TransactionId,
 ) -> Result<bool, StorageError> {
-    let mut judge = Judge { transactions, since, own, last: None };
+    let mut judge = Judge { transactions, since, own: Some(own), last: None };
     let range = ScanRange { reverse: false, ..range };
     let mut merge = Merge::of_memory(layers, range)?;
     while merge.next_key()? {

@@ -1,15 +1,15 @@
 //! Reads a block of the base into Arrow columns. Only the wanted columns of the table files are
 //! decoded.
 
-use arrow::array::{Array, ArrayRef, BinaryBuilder};
+use arrow::array::{Array, ArrayRef};
 use common::ids::{LogPosition, Timestamp};
-use table_files::{Access, Fate, KeySpan, Projection, Runs, Stamp, Width};
+use table_files::{Access, Fate, KeySpan, Runs, Stamp};
 
 use super::ScanRange;
 use super::columns::{BLOCK_BYTES, Until, corrupt};
 use crate::base::BaseView;
 use crate::column_cache::Contents;
-use crate::columns::{RowColumn, RowColumns, RowLayout};
+use crate::columns::{RowColumns, RowLayout};
 use crate::error::StorageError;
 use crate::transactions::TransactionTable;
 use crate::version::successor;
@@ -34,18 +34,24 @@ pub(super) fn read(
     rows_max: usize,
     layout: &RowLayout,
 ) -> Result<Read, StorageError> {
-    let (projection, none) = (projection_of(layout), Runs::default());
+    let (projection, none) = (layout.projection(), Runs::default());
     let cursor =
-        base.runs(range.relation).unwrap_or(&none).cursor(range.keys(), false, Access::Once);
+        base.runs(range.relation).unwrap_or(&none).cursor(range.keys(), false, Access::Sequential);
     let mut cursor = cursor.map_err(base.error())?.projected(&projection);
     let row_bytes = row_bytes(base, range).max(1);
     let fate = transactions.fates(LogPosition(u64::MAX));
-    let (mut rows, mut keys) = (RowColumns::new(layout), BinaryBuilder::new());
+    let mut rows = RowColumns::new(layout);
     // Earlier views share the block, and may have rows whose deletions have gone from this one.
     let (mut newest, mut bytes) = (base.state.oldest, 0);
     let (mut end, mut is_clean, mut decided) = (None, true, None::<Vec<u8>>);
-    let fate_of = |stamp: Stamp| {
-        stamp.tag.map_or(Fate::Committed(stamp.written), |tag| fate(tag, stamp.written))
+    // The rows of a load share a few stamps.
+    let mut last = (Stamp::default(), Fate::Committed(Timestamp::default()));
+    let mut fate_of = |stamp: Stamp| {
+        let Some(tag) = stamp.tag else { return Fate::Committed(stamp.written) };
+        if last.0 != stamp {
+            last = (stamp, fate(tag, stamp.written));
+        }
+        last.1
     };
     let bytes_max = if rows_max < usize::MAX { BLOCK_BYTES } else { usize::MAX };
     let mut versions = Vec::new();
@@ -66,12 +72,10 @@ pub(super) fn read(
         versions.push(at.0);
         if !cursor.is_deletion() {
             let (first, start) = (rows.rows(), rows.stored_bytes());
-            keys.append_value(cursor.key());
             // Most rows follow each other in one block, and are taken column by column.
             let room = (rows_max - first).min((bytes_max - bytes).div_ceil(row_bytes));
-            let take = |key: &[u8], stamp| match fate_of(stamp) {
+            let take = |stamp| match fate_of(stamp) {
                 Fate::Committed(at) if versions.len() < room => {
-                    keys.append_value(key);
                     versions.push(at.0);
                     true
                 }
@@ -79,9 +83,7 @@ pub(super) fn read(
             };
             let plain = if rows.takes_columns() { cursor.plain_rows(take) } else { Ok(None) };
             let appended = match plain.map_err(base.error())? {
-                Some(plain) => {
-                    rows.append_plain(&plain, |at| value_of(&keys, first + at), &versions)
-                }
+                Some(plain) => rows.append_plain(&plain, &versions),
                 None => {
                     let version = cursor.version().map_err(base.error())?;
                     rows.append(version.key, at, version.value.unwrap_or_default())
@@ -93,26 +95,9 @@ pub(super) fn read(
         cursor.key().clone_into(decided.get_or_insert_default());
         newest = versions.iter().copied().map(Timestamp).fold(newest, Ord::max);
     }
-    let (mut columns, _) = rows.finish().map_err(|error| corrupt(base, &error))?;
+    let (mut columns, rows) = rows.finish().map_err(|error| corrupt(base, &error))?;
     columns.iter_mut().for_each(|column| column.shrink_to_fit());
-    let mut keys = keys.finish();
-    keys.shrink_to_fit();
-    Ok(Read { contents: Contents::new(keys, newest), columns, end, is_clean })
-}
-
-fn value_of(values: &BinaryBuilder, index: usize) -> &[u8] {
-    let offsets = values.offsets_slice();
-    &values.values_slice()[offsets[index] as usize..offsets[index + 1] as usize]
-}
-
-fn projection_of(layout: &RowLayout) -> Projection {
-    let mut columns: Vec<_> = layout.types.iter().map(|ty| (Width::of(*ty), false)).collect();
-    for column in &layout.columns {
-        if let RowColumn::Stored(position) = column {
-            columns[*position].1 = true;
-        }
-    }
-    Projection { columns }
+    Ok(Read { contents: Contents::new(rows, newest), columns, end, is_clean })
 }
 
 /// About how large the rows at the start of a range are with all their columns. A later scan may

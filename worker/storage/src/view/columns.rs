@@ -10,12 +10,15 @@
 //! are in the block, while a flush is under way, and where a reader must wait. A short scan does
 //! not make blocks: it may never be repeated. Before each range, it passes over the keys that its
 //! [bounds](super::bounds) exclude.
+//!
+//! Keys take more time and memory than most columns. A block gets them only when a scan needs a part
+//! of it, or has rows of memtables to merge into it.
 
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
-use arrow::array::ArrayRef;
+use arrow::array::{Array, ArrayRef, AsArray, BinaryArray};
 use arrow::compute::interleave;
 use common::ids::{OwnWrites, RelationId, Timestamp};
 use common::row::RowError;
@@ -28,7 +31,7 @@ use super::scan;
 use super::{Layers, Reader, ScanEnd, ScanRange, View};
 use crate::base::BaseView;
 use crate::column_cache::{Contents, Found};
-use crate::columns::{RowColumns, RowLayout};
+use crate::columns::{RowColumn, RowColumns, RowLayout};
 use crate::error::StorageError;
 use crate::tree::Version;
 use crate::version::successor;
@@ -70,6 +73,8 @@ pub struct Progress {
     bounds: Arc<[ColumnBounds]>,
     /// No key before this one can be passed over by the bounds.
     wanted_until: Vec<u8>,
+    /// Whether the last block had rows in memtables. The next one is then read with its keys.
+    has_merged: bool,
 }
 
 impl Progress {
@@ -77,7 +82,7 @@ impl Progress {
     /// the first row on.
     pub fn new(wide: bool) -> Self {
         let (bounds, wanted_until) = (Arc::default(), Vec::new());
-        Self { wide, rows: 0, rows_left: 0, failures: 0, bounds, wanted_until }
+        Self { wide, rows: 0, rows_left: 0, failures: 0, bounds, wanted_until, has_merged: false }
     }
 
     /// The same for a reader that needs only the rows within all these bounds. It may get others.
@@ -192,7 +197,7 @@ impl ColumnScan<'_> {
             return Ok(self.by_rows(base, position));
         };
         let end = self.earlier(scanned.end.clone());
-        let merged = self.merged(&scanned, position, &end)?;
+        let merged = self.merged(base, &scanned, position, &end)?;
         if merged.is_some() {
             self.progress.failures = 0;
         }
@@ -257,8 +262,12 @@ impl ColumnScan<'_> {
         let mut rows = 0;
         // Where it goes on when it has enough.
         let mut after: Option<Box<[u8]>> = None;
-        let ended =
-            scan::scan(&self.view.layers, range, self.reader(), &mut |key, version, value| {
+        let ended = scan::scan(
+            &self.view.layers,
+            range,
+            self.reader(),
+            None,
+            &mut |key, version, value| {
                 rows += 1;
                 let flow = visit(Piece::Row { key, version, value });
                 if flow.is_continue() && rows >= rows_max {
@@ -266,7 +275,8 @@ impl ColumnScan<'_> {
                     return ControlFlow::Break(());
                 }
                 flow
-            })?;
+            },
+        )?;
         self.progress.rows += rows;
         Ok(match (after, ended) {
             (Some(after), _) => Step::At(Until::Key(after)),
@@ -287,34 +297,56 @@ impl ColumnScan<'_> {
             Found::Gap(_) if self.view.layers.frozen.is_some() => return Ok(None),
             Found::Gap(next) => return self.new_block(base, position, next.as_deref()),
         };
-        let end = Until::of(block.hi.as_deref());
-        let mut contents = block.contents();
-        let lacking = contents
-            .as_ref()
-            .map_or_else(|| self.layout.columns.clone(), |contents| contents.lacking(self.layout));
-        if contents.is_none() || !lacking.is_empty() {
-            let layout = self.layout.with_columns(lacking);
-            let range = ScanRange {
-                relation: self.relation,
-                lo: &block.lo,
-                hi: block.hi.as_deref(),
-                reverse: false,
-            };
-            let read = read(base, &self.view.transactions, range, usize::MAX, &layout)?;
-            let mut all = match contents.as_deref() {
-                // The same state of the base has the same rows.
-                Some(there) if there.rows() == read.contents.rows() && read.is_clean => {
-                    there.clone()
-                }
-                None if read.is_clean => read.contents,
-                _ => return Ok(None),
-            };
-            all.add(&layout, read.columns);
-            let all = Arc::new(all);
-            block.hold(&all);
-            contents = Some(all);
+        let (lo, end) = (block.lo.clone(), Until::of(block.hi.as_deref()));
+        let contents = self.completed(base, (&lo, &end), block.contents(), self.layout)?;
+        Ok(contents.map(|contents| ScannedBlock { lo, end, contents }))
+    }
+
+    /// What is `there` of a block, with all columns of a layout. The cache gets those too.
+    fn completed(
+        &self,
+        base: &BaseView,
+        (lo, end): (&[u8], &Until),
+        there: Option<Arc<Contents>>,
+        layout: &RowLayout,
+    ) -> Result<Option<Arc<Contents>>, StorageError> {
+        let lacking =
+            there.as_ref().map_or_else(|| layout.columns.clone(), |it| it.lacking(layout));
+        if there.is_some() && lacking.is_empty() {
+            return Ok(there);
         }
-        Ok(contents.map(|contents| ScannedBlock { lo: block.lo.clone(), end, contents }))
+        let layout = layout.with_columns(lacking);
+        let range = ScanRange { relation: self.relation, lo, hi: end.key(), reverse: false };
+        let read = read(base, &self.view.transactions, range, usize::MAX, &layout)?;
+        let mut all = match there.as_deref() {
+            // The same state of the base has the same rows.
+            Some(there) if there.rows() == read.contents.rows() && read.is_clean => there.clone(),
+            None if read.is_clean => read.contents,
+            _ => return Ok(None),
+        };
+        all.add(&layout, read.columns);
+        let all = Arc::new(all);
+        if let Found::Block(block) = base.blocks.find(self.relation, lo)
+            && (&*block.lo, block.hi.as_deref()) == (lo, end.key())
+        {
+            block.hold(&all);
+        }
+        Ok(Some(all))
+    }
+
+    /// The keys of a block's rows.
+    fn keys(
+        &self,
+        base: &BaseView,
+        scanned: &ScannedBlock,
+    ) -> Result<Option<ArrayRef>, StorageError> {
+        if let Some(keys) = scanned.contents.column(self.layout, RowColumn::Key) {
+            return Ok(Some(keys));
+        }
+        let (layout, there) =
+            (self.layout.with_columns(vec![RowColumn::Key]), Arc::clone(&scanned.contents));
+        let all = self.completed(base, (&scanned.lo, &scanned.end), Some(there), &layout)?;
+        Ok(all.and_then(|all| all.column(&layout, RowColumn::Key)))
     }
 
     /// Makes a block of the rows from a key on.
@@ -327,14 +359,16 @@ impl ColumnScan<'_> {
         let end = self.earlier(Until::of(next));
         let range =
             ScanRange { relation: self.relation, lo: position, hi: end.key(), reverse: false };
-        let read =
-            read(base, &self.view.transactions, range, base.blocks.block_rows(), self.layout)?;
+        let keys = self.progress.has_merged.then_some(RowColumn::Key);
+        let layout =
+            self.layout.with_columns(self.layout.columns.iter().copied().chain(keys).collect());
+        let read = read(base, &self.view.transactions, range, base.blocks.block_rows(), &layout)?;
         let end = read.end.unwrap_or(end);
         if end.key() == Some(position) {
             return Ok(None);
         }
         let mut contents = read.contents;
-        contents.add(self.layout, read.columns);
+        contents.add(&layout, read.columns);
         let contents = Arc::new(contents);
         if contents.rows() > base.blocks.block_rows() / KEPT_PART_MIN {
             base.blocks.insert(self.relation, position, end.key(), &contents);
@@ -345,7 +379,8 @@ impl ColumnScan<'_> {
     /// The wanted columns of a part of a block, with the memtables' rows, and how many rows there
     /// are; `None` when they must be read as rows.
     fn merged(
-        &self,
+        &mut self,
+        base: &BaseView,
         scanned: &ScannedBlock,
         position: &[u8],
         end: &Until,
@@ -354,12 +389,6 @@ impl ColumnScan<'_> {
         if contents.newest > self.at {
             return Ok(None);
         }
-        let from = if position == &*scanned.lo { 0 } else { contents.row_at(position) };
-        let to = if *end == scanned.end {
-            contents.rows()
-        } else {
-            end.key().map_or(contents.rows(), |key| contents.row_at(key))
-        };
         let mut columns = Vec::with_capacity(self.layout.columns.len());
         for column in &self.layout.columns {
             let Some(values) = contents.column(self.layout, *column) else { return Ok(None) };
@@ -369,19 +398,19 @@ impl ColumnScan<'_> {
             ScanRange { relation: self.relation, lo: position, hi: end.key(), reverse: false };
         let layers: &Layers = &self.view.layers;
         let mut merge = Merge::of_memory(layers, range)?;
-        if merge.is_empty() {
-            let rows = to - from;
-            let whole = rows == contents.rows();
-            return Ok(Some((
-                if whole {
-                    columns
-                } else {
-                    columns.iter().map(|values| values.slice(from, rows)).collect()
-                },
-                rows,
-            )));
+        self.progress.has_merged = !merge.is_empty();
+        if merge.is_empty() && position == &*scanned.lo && *end == scanned.end {
+            return Ok(Some((columns, contents.rows())));
         }
-        let mut overlay = Overlay::new(contents, self.layout, from);
+        let Some(keys) = self.keys(base, scanned)? else { return Ok(None) };
+        let keys = keys.as_binary();
+        let (from, to) =
+            (row_at(keys, position), end.key().map_or(keys.len(), |it| row_at(keys, it)));
+        if merge.is_empty() {
+            let part = columns.iter().map(|values| values.slice(from, to - from)).collect();
+            return Ok(Some((part, to - from)));
+        }
+        let mut overlay = Overlay::new(keys, contents.newest, self.layout, from);
         let mut reader = self.reader();
         while merge.next_key()? {
             if scan::decide(&mut merge, &mut reader, |version, at| overlay.take(&version, at))?
@@ -394,9 +423,21 @@ impl ColumnScan<'_> {
     }
 }
 
+/// The first row at or after a key.
+fn row_at(keys: &BinaryArray, key: &[u8]) -> usize {
+    let (mut from, mut to) = (0, keys.len());
+    while from < to {
+        let middle = from.midpoint(to);
+        if keys.value(middle) < key { from = middle + 1 } else { to = middle }
+    }
+    from
+}
+
 /// Puts rows of memtables at their positions among a block's.
 struct Overlay<'a> {
-    contents: &'a Contents,
+    /// The block's keys, and its newest version.
+    keys: &'a BinaryArray,
+    newest: Timestamp,
     /// The rows of the memtables.
     fresh: RowColumns,
     /// The rows in order: of the block (0) and of the memtables (1).
@@ -410,10 +451,11 @@ struct Overlay<'a> {
 }
 
 impl<'a> Overlay<'a> {
-    fn new(contents: &'a Contents, layout: &RowLayout, from: usize) -> Self {
-        let order = Vec::with_capacity(contents.rows());
+    fn new(keys: &'a BinaryArray, newest: Timestamp, layout: &RowLayout, from: usize) -> Self {
+        let order = Vec::with_capacity(keys.len());
         Self {
-            contents,
+            keys,
+            newest,
             fresh: RowColumns::new(layout),
             order,
             next: from,
@@ -429,14 +471,13 @@ impl<'a> Overlay<'a> {
         self.bytes += version.content.value.map_or(0, <[u8]>::len);
         if self.decided > OVERLAY_ROWS_MAX
             || self.bytes > BLOCK_BYTES
-            || version.written <= self.contents.newest
+            || version.written <= self.newest
         {
             return ControlFlow::Break(());
         }
-        let position = self.contents.row_at(version.key);
+        let position = row_at(self.keys, version.key);
         self.order.extend((self.next..position).map(|row| (0, row)));
-        let is_there =
-            position < self.contents.rows() && self.contents.keys.value(position) == version.key;
+        let is_there = position < self.keys.len() && self.keys.value(position) == version.key;
         self.next = position + usize::from(is_there);
         if let Some(value) = version.content.value {
             self.order.push((1, self.fresh.rows()));

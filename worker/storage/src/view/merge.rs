@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 
 use super::stream::{Source, Stream};
 use super::{Layers, ScanRange};
+use crate::base::Needs;
 use crate::error::StorageError;
 use crate::memtable::Dropped;
 use crate::tree::{Leaf, Position, Version};
@@ -48,11 +49,16 @@ impl<'a> Merge<'a> {
         Ok(merge)
     }
 
+    /// Of all layers. With `needs`, it may lack what those do not ask for.
     #[inline]
-    pub(super) fn of(layers: &'a Layers, range: ScanRange<'a>) -> Result<Self, StorageError> {
+    pub(super) fn of(
+        layers: &'a Layers,
+        range: ScanRange<'a>,
+        needs: Option<&'a Needs<'a>>,
+    ) -> Result<Self, StorageError> {
         let mut merge = Self::of_memory(layers, range)?;
         if let Some(view) = layers.base.as_deref().filter(|_| !range.is_empty()) {
-            let mut source = Source::Base { view, misses: 0 };
+            let mut source = Source::Base { view, misses: 0, needs };
             let resident = view
                 .resident(range.relation, range.start(), |leaf, rank| first_in(&range, leaf, rank));
             let first = match resident {

@@ -9,6 +9,7 @@ use common::ids::Timestamp;
 use super::merge::Merge;
 use super::skip::{RUN_KEYS_MIN, skip};
 use super::{Layers, Reader, ScanEnd, ScanRange, Visibility, Visitor};
+use crate::base::Needs;
 use crate::error::StorageError;
 use crate::tree::Version;
 use crate::version::successor;
@@ -18,12 +19,13 @@ pub(super) fn scan(
     layers: &Layers,
     range: ScanRange<'_>,
     mut reader: Reader<'_>,
+    needs: Option<&Needs<'_>>,
     visit: &mut Visitor<'_>,
 ) -> Result<ScanEnd, StorageError> {
     let (mut position, mut passed_max) = (None::<Vec<u8>>, RUN_KEYS_MIN);
     loop {
         let rest = position.as_deref().map_or(range, |position| range.resumed_at(position));
-        let (mut merge, mut passed) = (Merge::of(layers, rest)?, 0);
+        let (mut merge, mut passed) = (Merge::of(layers, rest, needs)?, 0);
         while passed < passed_max {
             if merge.is_empty() || !merge.next_key()? {
                 return Ok(ScanEnd::Done);

@@ -106,7 +106,7 @@ struct Run<'a> {
 impl Run<'_> {
     /// Reads up to the first key that is not dead. Returns whether all are dead.
     fn pass(&mut self, range: &ScanRange<'_>) -> Result<bool, StorageError> {
-        let mut merge = Merge::of(self.layers, *range)?;
+        let mut merge = Merge::of(self.layers, *range, None)?;
         while merge.next_key()? {
             let deciding = |version: Version<'_>| {
                 Some(self.verdict(version)).filter(|verdict| *verdict != Verdict::Void)

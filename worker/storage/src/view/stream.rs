@@ -4,9 +4,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use common::ids::Timestamp;
+use table_files::Access;
 
 use super::ScanRange;
-use crate::base::BaseView;
+use crate::base::{BaseView, LeafRead, Needs};
 use crate::error::StorageError;
 use crate::memtable::Memtable;
 use crate::tree::{Fence, LEAF_BYTES, Leaf, Position, Seek, Version};
@@ -22,7 +23,7 @@ const STEPS_MAX: usize = 4;
 
 pub(super) enum Source<'a> {
     Memory(&'a Memtable),
-    Base { view: &'a BaseView, misses: u32 },
+    Base { view: &'a BaseView, misses: u32, needs: Option<&'a Needs<'a>> },
 }
 
 impl Source<'_> {
@@ -38,26 +39,28 @@ impl Source<'_> {
                 let leaf = memtable.read(relation, |changes| changes.tree.leaf(seek).cloned());
                 leaf.flatten().expect("a memtable keeps a relation, and its leaves cover it")
             }
-            Self::Base { view, misses } => {
+            Self::Base { view, misses, needs } => {
                 if let Some(found) =
                     view.resident(relation, seek, |leaf, rank| (Arc::clone(leaf), rank))
                 {
                     return Ok(found);
                 }
                 let bytes = READ_BYTES_MAX.min(READ_BYTES_MIN << LOADS_MAX.min(*misses));
-                let loaded = if *misses < LOADS_MAX { view.load(relation, seek) } else { None };
+                let is_long = *misses >= LOADS_MAX;
+                let loaded = (!is_long && needs.is_none()).then(|| view.load(relation, seek));
                 *misses = misses.saturating_add(1);
                 let (bounds, reverse) = match seek {
                     Seek::At(from) => ((from, range.hi.map(Position::of)), false),
                     Seek::Before(to) => ((Position::of(range.lo), to), true),
                 };
-                match loaded {
+                let access = if is_long && !reverse { Access::Onward } else { Access::Random };
+                let read = LeafRead { reverse, bytes, access, needs: *needs };
+                match loaded.flatten() {
                     Some(leaf) => leaf,
                     // The scan may end before it comes to a page that cannot be read.
-                    None => Arc::new(
-                        view.read_leaf(relation, bounds, reverse, bytes)
-                            .or_else(|_| view.read_leaf(relation, bounds, reverse, 0))?,
-                    ),
+                    None => Arc::new(view.read_leaf(relation, bounds, read).or_else(|_| {
+                        view.read_leaf(relation, bounds, LeafRead { bytes: 0, ..read })
+                    })?),
                 }
             }
         };
@@ -73,10 +76,11 @@ impl Source<'_> {
         fence: Position<'_>,
     ) -> Result<(Arc<Leaf>, usize), StorageError> {
         match self {
-            Self::Base { view, .. } if fence != Position::of(fence.key) => {
+            Self::Base { view, needs, .. } if fence != Position::of(fence.key) => {
                 let end = successor(fence.key);
                 let rest = (fence, Some(Position::of(&end)));
-                Ok((Arc::new(view.read_leaf(range.relation, rest, false, LEAF_BYTES)?), 0))
+                let read = LeafRead { needs: *needs, ..LeafRead::short(false, LEAF_BYTES) };
+                Ok((Arc::new(view.read_leaf(range.relation, rest, read)?), 0))
             }
             Self::Base { .. } | Self::Memory(_) => self.find(range, Seek::At(fence)),
         }

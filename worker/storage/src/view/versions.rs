@@ -6,8 +6,10 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use common::ids::{Timestamp, TransactionId};
 
+use super::changes::files_changed_since;
 use super::merge::Merge;
 use super::{Outcome, ScanRange, View};
+use crate::base::Needs;
 use crate::error::StorageError;
 use crate::record::TransactionState;
 
@@ -31,7 +33,31 @@ impl View {
         since: Timestamp,
         visit: &mut dyn FnMut(History) -> ControlFlow<()>,
     ) -> Result<bool, StorageError> {
-        let mut merge = Merge::of(&self.layers, ScanRange { reverse: false, ..range })?;
+        self.visit_histories(range, since, None, visit)
+    }
+
+    /// As [`Self::histories`] of all times, for a reader that needs only what is committed or
+    /// prepared after `since`. The table files that have nothing of that are not read.
+    pub fn changed_histories(
+        &self,
+        range: ScanRange<'_>,
+        since: Timestamp,
+        visit: &mut dyn FnMut(History) -> ControlFlow<()>,
+    ) -> Result<bool, StorageError> {
+        let runs = self.layers.base.as_ref().and_then(|base| base.runs(range.relation));
+        let runs = runs.map(|runs| files_changed_since(runs, &self.transactions, range, since));
+        let needs = Needs { runs: runs.as_ref(), columns: None };
+        self.visit_histories(range, Timestamp::MIN, Some(&needs), visit)
+    }
+
+    fn visit_histories(
+        &self,
+        range: ScanRange<'_>,
+        since: Timestamp,
+        needs: Option<&Needs<'_>>,
+        visit: &mut dyn FnMut(History) -> ControlFlow<()>,
+    ) -> Result<bool, StorageError> {
+        let mut merge = Merge::of(&self.layers, ScanRange { reverse: false, ..range }, needs)?;
         let oldest = self.layers.base.as_ref().map_or(Timestamp::MIN, |base| base.state.oldest);
         let mut open: Option<History> = None;
         while merge.next_key()? {

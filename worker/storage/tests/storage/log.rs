@@ -348,3 +348,25 @@ fn frames_larger_than_a_segment_are_whole() {
         .unwrap();
     assert_eq!(found, ReadOutcome::Row { version: Timestamp::MAX, value });
 }
+
+#[test]
+fn large_frames_are_compressed_and_keep_their_positions() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = || EngineOptions { segment_bytes: 1 << 20, ..options(dir.path()) };
+    let engine = Engine::open(options()).unwrap();
+    // Each large frame is followed by enough short ones for zeros to be written ahead of them.
+    let large = |at| [frame(at), vec![(SHARDS[0], Record::Opaque(vec![1; 200 << 10].into()))]];
+    let round = |at| [large(at).concat()].into_iter().chain(vec![frame(at); 200]);
+    let written: Vec<Frame> = (1..=8).flat_map(round).collect();
+    let append = |frame: &Frame| engine.append_buffered(std::slice::from_ref(frame)).unwrap();
+    let ends: Vec<LogPosition> = written.iter().map(append).collect();
+    engine.append(&[frame(9)]).unwrap();
+    assert!(ends[0].0 > 200 << 10);
+    drop(engine);
+    let stored = segments(dir.path()).into_iter().flat_map(|path| fs::read(path).unwrap());
+    assert!(stored.filter(|byte| *byte != 0).count() < 400 << 10);
+    let engine = Engine::open(options()).unwrap();
+    assert_eq!(frames(&engine), Vec::from_iter(1..=9));
+    let read = engine.read_log(LogPosition(0), usize::MAX).unwrap();
+    assert!(read.into_iter().take(written.len()).eq(ends.into_iter().zip(written)));
+}

@@ -8,6 +8,7 @@ mod lifecycle;
 mod log;
 mod merges;
 mod outcomes;
+mod partial_reads;
 mod preload;
 mod random;
 mod snapshot;

@@ -21,23 +21,23 @@ use storage::{
 use crate::basics::{SHARD, TABLE, decide, options, provisional, write};
 use crate::disk_faults::{random, wait_until};
 
-fn open(dir: &Path, file_bytes: usize) -> Arc<Engine> {
+pub(crate) fn open(dir: &Path, file_bytes: usize) -> Arc<Engine> {
     let disk = Arc::new(FaultDisk::new());
     let engine = Engine::open(EngineOptions { file_bytes, disk, ..options(dir) }).unwrap();
     engine.hold_log(LogPosition(u64::MAX));
     engine
 }
 
-fn types() -> [SqlType; 3] {
+pub(crate) fn types() -> [SqlType; 3] {
     [Scalar::Int8.into(), Scalar::Int8.into(), Scalar::Text.into()]
 }
 
-fn shape() -> Record {
+pub(crate) fn shape() -> Record {
     let shape = Shape { widths: types().map(Width::of).into(), ..Shape::default() };
     Record::shape(TABLE, Some(&shape))
 }
 
-fn row(key: u64, number: Option<u64>) -> Change {
+pub(crate) fn row(key: u64, number: Option<u64>) -> Change {
     let value = number.map(|number| {
         let mut row = Vec::new();
         let values =
@@ -218,6 +218,30 @@ fn a_scrub_in_small_steps_finds_damage_in_any_file_and_no_snapshot_passes_it_on(
         std::fs::write(&path, whole).unwrap();
     }
     assert!(engine.damage().is_some());
+}
+
+#[test]
+fn a_scrub_goes_on_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut engine = open(dir.path(), 16 << 10);
+    let mut below = random(3);
+    let changes = (0..10_000).map(|key| row(key, Some(below(1 << 30) as u64))).collect();
+    engine.append(&[vec![(SHARD, shape())], write(1, changes)]).unwrap();
+    engine.checkpoint().unwrap();
+    settled_bytes(&engine, dir.path());
+    let steps_left = |engine: &Engine| {
+        let next = |from: &ScrubPosition| engine.scrub(*from, 1_000).unwrap();
+        std::iter::successors(Some(engine.saved_scrub()), next).count()
+    };
+    let steps = steps_left(&engine);
+    for done in 1..=steps {
+        engine.save_scrub(engine.scrub(engine.saved_scrub(), 1_000).unwrap());
+        drop(engine);
+        engine = open(dir.path(), 16 << 10);
+        assert_eq!(steps_left(&engine), if done < steps { steps - done } else { steps });
+    }
+    std::fs::write(dir.path().join("SCRUB"), "unreadable").unwrap();
+    assert!(steps > 4 && steps_left(&engine) == steps);
 }
 
 #[test]

@@ -147,7 +147,7 @@ fn scan(
     let projection = Projection { columns: columns.collect() };
     let mut cursor = table.runs.cursor(keys, false, Access::Once).unwrap().projected(&projection);
     while cursor.step().unwrap() {
-        visit(&cursor.plain_rows(|_, _| true).unwrap().unwrap());
+        visit(&cursor.plain_rows(|_| true).unwrap().unwrap());
     }
 }
 

@@ -2,6 +2,7 @@
 //! block in an index. It is stored as its length, the keys, and the timestamps.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 
 use common::ids::Timestamp;
 
@@ -48,14 +49,40 @@ impl Positions {
     }
 
     /// How many positions come before this one. `buffer` is overwritten.
-    pub(crate) fn rank(&self, (key, at): Position<'_>, buffer: &mut Vec<u8>) -> usize {
-        let (mut low, mut high) = (0, self.count);
+    pub(crate) fn rank(&self, position: Position<'_>, buffer: &mut Vec<u8>) -> usize {
+        self.search(0..self.count, position, buffer)
+    }
+
+    /// The same, but more than `index`. It looks at both ends first, because runs either follow
+    /// each other or alternate closely.
+    pub(crate) fn rank_after(
+        &self,
+        index: usize,
+        position: Position<'_>,
+        buffer: &mut Vec<u8>,
+    ) -> usize {
+        let (next, last) = (index + 1, self.count - 1);
+        if next > last || !self.precedes(next, position, buffer) {
+            next
+        } else if self.precedes(last, position, buffer) {
+            self.count
+        } else {
+            self.search(next + 1..last, position, buffer)
+        }
+    }
+
+    fn search(&self, within: Range<usize>, position: Position<'_>, buffer: &mut Vec<u8>) -> usize {
+        let (mut low, mut high) = (within.start, within.end);
         while low < high {
             let middle = low.midpoint(high);
-            self.read_key(middle, buffer);
-            let order = (**buffer).cmp(key).then_with(|| Reverse(self.written(middle)).cmp(&at));
-            if order.is_lt() { low = middle + 1 } else { high = middle }
+            if self.precedes(middle, position, buffer) { low = middle + 1 } else { high = middle }
         }
         low
+    }
+
+    #[inline]
+    fn precedes(&self, index: usize, (key, at): Position<'_>, buffer: &mut Vec<u8>) -> bool {
+        self.read_key(index, buffer);
+        (**buffer).cmp(key).then_with(|| Reverse(self.written(index)).cmp(&at)).is_lt()
     }
 }

@@ -9,6 +9,7 @@
 //! | plain | a common prefix, the packed offsets of the remainders, and the remainders | what nothing shortens |
 //! | symbols | the same, with each remainder in the codes of the file's [symbol table](super::symbols) | text and JSON |
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -59,6 +60,8 @@ impl Cells {
 pub(crate) struct Strings {
     /// The position of each string in a dictionary, which the other fields then describe.
     codes: Option<Packed>,
+    /// The size of that dictionary.
+    distinct: usize,
     /// What all strings begin with. For masked ones it has their whole length.
     common: Bytes,
     layout: Layout,
@@ -125,12 +128,35 @@ impl Strings {
             },
             _ => return Err(FileError::Malformed("unknown encoding of strings")),
         };
-        Ok(Self { codes, common, layout, data: input.bytes()? })
+        Ok(Self { codes, distinct, common, layout, data: input.bytes()? })
     }
 
     #[inline]
     pub(crate) fn append(&self, index: usize, out: &mut Vec<u8>) {
-        let index = self.codes.as_ref().map_or(index, |codes| codes.get(index) as usize);
+        self.append_stored(self.codes.as_ref().map_or(index, |it| it.get(index) as usize), out);
+    }
+
+    /// See [`super::Column::append_codes`].
+    pub(crate) fn append_codes<'b>(
+        &self,
+        indexes: Range<usize>,
+        out: &mut Vec<i64>,
+        buffer: &'b mut Vec<u8>,
+    ) -> Option<Vec<&'b [u8]>> {
+        let codes = self.codes.as_ref().filter(|_| self.distinct <= indexes.len())?;
+        out.extend(indexes.map(|index| codes.get(index)));
+        let range_of = |code| {
+            let start = buffer.len();
+            self.append_stored(code, buffer);
+            start..buffer.len()
+        };
+        let ranges: Vec<_> = (0..self.distinct).map(range_of).collect();
+        let buffer = &*buffer;
+        Some(ranges.into_iter().map(|range| &buffer[range]).collect())
+    }
+
+    #[inline]
+    fn append_stored(&self, index: usize, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(&self.common);
         match &self.layout {

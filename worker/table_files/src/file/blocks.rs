@@ -18,9 +18,11 @@ use crate::version::Position;
 pub enum Access {
     /// It reads single blocks, and caches them.
     Random,
+    /// The same, but it is likely to go on to many further blocks.
+    Onward,
     /// It reads single blocks, and caches none.
     Once,
-    /// It reads whole groups of blocks, and caches none.
+    /// It reads the rest of a group of blocks at once, goes on to the next, and caches none.
     Sequential,
 }
 
@@ -40,13 +42,13 @@ struct Group {
     access: Access,
     number: usize,
     index: Arc<IndexPage>,
-    /// All its narrow pages and all its wide ones, once a sequential reader has needed one.
+    /// Its narrow pages and its wide ones, from the first that a sequential reader has needed.
     pages: [Option<Pages>; 2],
 }
 
 impl Group {
     fn open(file: &Arc<File>, root: &Root, access: Access, number: usize) -> Result<Self> {
-        let index = file.index(&root.groups, number)?;
+        let index = file.index(&root.groups, number, access)?;
         Ok(Self { file: Arc::clone(file), access, number, index, pages: [None, None] })
     }
 
@@ -56,8 +58,9 @@ impl Group {
             Access::Once | Access::Sequential => {
                 parse(&self.read(Section::Narrow, block)?).map(Arc::new)
             }
-            Access::Random => {
-                self.file.cached(Section::Narrow, self.index.page(Section::Narrow, block), |page| {
+            Access::Random | Access::Onward => {
+                let page = self.index.page(Section::Narrow, block);
+                self.file.cached(Section::Narrow, page, self.access, |page| {
                     parse(page).map(|block| (size_of_val(&*block.chunks), block))
                 })
             }
@@ -67,22 +70,24 @@ impl Group {
     fn wide_page(&mut self, block: usize) -> Result<Bytes> {
         match self.access {
             Access::Once | Access::Sequential => self.read(Section::Wide, block),
-            Access::Random => {
+            Access::Random | Access::Onward => {
                 let page = self.index.page(Section::Wide, block);
-                self.file.cached_bytes(Section::Wide, page).map(Arc::unwrap_or_clone)
+                self.file.cached_bytes(Section::Wide, page, self.access).map(Arc::unwrap_or_clone)
             }
         }
     }
 
     fn read(&mut self, section: Section, block: usize) -> Result<Bytes> {
+        let page = self.index.page(section, block);
         if self.access == Access::Once {
-            return self.file.page(section, self.index.page(section, block));
+            return self.file.page(section, page);
         }
+        let rest = page.start..self.index.all_pages(section).end;
         let pages = match &mut self.pages[usize::from(section == Section::Wide)] {
-            Some(pages) => pages,
-            none => none.insert(self.file.pages(section, self.index.all_pages(section))?),
+            Some(pages) if pages.start <= page.start => pages,
+            other => other.insert(self.file.pages(section, rest, self.access)?),
         };
-        pages.unseal(&self.file.footer, self.index.page(section, block))
+        pages.unseal(&self.file.footer, page)
     }
 }
 

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use super::File;
 use super::blocks::{Access, Blocks};
 use crate::block::Form;
-use crate::chunk::Column;
+use crate::chunk::{Column, Positions};
 use crate::error::Result;
 use crate::rows::{self, Width};
-use crate::version::{Position, Stamp, Version};
+use crate::version::{Position, Stamp, Version, start_of};
 
 /// The columns that a reader needs of a row. The others may read as NULL.
 #[derive(Clone, Debug)]
@@ -23,10 +23,18 @@ pub struct Projection {
 /// Neighbouring rows of a block, each with all columns of its file.
 pub struct PlainRows<'a> {
     pub rows: Range<usize>,
+    positions: &'a Positions,
     columns: &'a [Option<Column>],
 }
 
 impl PlainRows<'_> {
+    /// The key of one of the rows, which is put together in `buffer`.
+    #[inline]
+    pub fn key<'b>(&self, row: usize, buffer: &'b mut Vec<u8>) -> &'b [u8] {
+        self.positions.read_key(row, buffer);
+        buffer
+    }
+
     /// A column that the cursor's projection needs; `None` if the rows were written without it.
     pub fn column(&self, column: usize) -> Option<&Column> {
         self.columns.get(column)?.as_ref()
@@ -135,7 +143,7 @@ impl FileCursor {
         &mut self,
         projection: &Projection,
         end: &[u8],
-        mut take: impl FnMut(&[u8], Stamp) -> bool,
+        mut take: impl FnMut(Stamp) -> bool,
     ) -> Result<Option<PlainRows<'_>>> {
         let widths = &self.blocks.root.widths;
         let agrees = projection.columns.iter().zip(widths).all(|(own, width)| own.0 == *width);
@@ -147,16 +155,13 @@ impl FileCursor {
             self.columns = self.parse_columns(Some(projection))?;
         }
         let (block, first) = (&*self.blocks.block, self.row);
-        for row in first + 1..block.positions.count {
-            block.positions.read_key(row, &mut self.value);
-            let stamp = block.stamp(row);
-            if *self.value >= *end || !take(&self.value, stamp) {
-                break;
-            }
-            std::mem::swap(&mut self.key, &mut self.value);
-            (self.row, self.stamp) = (row, stamp);
+        let below_end = block.positions.rank_after(first, start_of(end), &mut self.value);
+        let taken = (first + 1..below_end).take_while(|row| take(block.stamp(*row))).count();
+        if taken > 0 {
+            self.go_to(first + taken);
         }
-        Ok(Some(PlainRows { rows: first..self.row + 1, columns: &self.columns[..columns] }))
+        let (positions, columns) = (&self.blocks.block.positions, &self.columns[..columns]);
+        Ok(Some(PlainRows { rows: first..self.row + 1, positions, columns }))
     }
 
     fn parse_columns(&mut self, projection: Option<&Projection>) -> Result<Vec<Option<Column>>> {

@@ -70,7 +70,7 @@ impl File {
         }
         let (root, buffer) = (self.root()?, &mut Vec::new());
         let group = root.groups.last.rank(start_of(key), buffer).min(root.groups.count - 1);
-        let index = self.index(&root.groups, group)?;
+        let index = self.index(&root.groups, group, Access::Random)?;
         let within = (index.last.rank(start_of(key), buffer) as f64 + 0.5) / index.count as f64;
         let shares = shares_of(&root.groups, group);
         Ok(shares.start + within * (shares.end - shares.start))
@@ -85,7 +85,8 @@ impl File {
             let is_before = shares_of(&root.groups, middle).end <= share;
             if is_before { group = middle + 1 } else { end = middle }
         }
-        let (index, shares) = (self.index(&root.groups, group)?, shares_of(&root.groups, group));
+        let (index, shares) =
+            (self.index(&root.groups, group, Access::Random)?, shares_of(&root.groups, group));
         let within = (share - shares.start) / (shares.end - shares.start);
         let block = ((within * index.count as f64) as usize).min(index.count - 1);
         let mut key = Vec::new();
@@ -100,9 +101,14 @@ impl File {
     }
 
     /// The index page of one of these groups.
-    pub(super) fn index(&self, groups: &IndexPage, group: usize) -> Result<Arc<IndexPage>> {
+    pub(super) fn index(
+        &self,
+        groups: &IndexPage,
+        group: usize,
+        access: Access,
+    ) -> Result<Arc<IndexPage>> {
         let page = groups.page(Section::Index, group);
-        self.cached(Section::Index, page, |page| Ok((0, IndexPage::parse(page)?)))
+        self.cached(Section::Index, page, access, |page| Ok((0, IndexPage::parse(page)?)))
     }
 }
 

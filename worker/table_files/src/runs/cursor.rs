@@ -52,16 +52,17 @@ impl Runs {
         RunsCursor::open(&self.runs, Walk { keys, reverse, access, start: None })
     }
 
-    /// As [`Self::cursor`] with random access. It begins at the place of a key's version of that
-    /// time, or in `reverse` before it.
+    /// As [`Self::cursor`], but it begins at the place of a key's version of that time, or in
+    /// `reverse` before it.
     pub fn cursor_from<'a>(
         &self,
         keys: KeySpan<'a>,
         reverse: bool,
+        access: Access,
         (key, at): (&'a [u8], Timestamp),
     ) -> Result<RunsCursor<'a>> {
         let start = Some((key, Reverse(at)));
-        RunsCursor::open(&self.runs, Walk { keys, reverse, access: Access::Random, start })
+        RunsCursor::open(&self.runs, Walk { keys, reverse, access, start })
     }
 }
 
@@ -144,10 +145,7 @@ impl<'a> RunsCursor<'a> {
     ///
     /// It is `None` if the block also has deletions, older versions or rows of other columns.
     #[inline]
-    pub fn plain_rows(
-        &mut self,
-        take: impl FnMut(&[u8], Stamp) -> bool,
-    ) -> Result<Option<PlainRows<'_>>> {
+    pub fn plain_rows(&mut self, take: impl FnMut(Stamp) -> bool) -> Result<Option<PlainRows<'_>>> {
         let Some(projection) = self.projection.filter(|_| !self.walk.reverse) else {
             return Ok(None);
         };

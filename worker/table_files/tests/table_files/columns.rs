@@ -37,11 +37,17 @@ fn check_rows(plain: &PlainRows<'_>, widths: &[Width], versions: &[Owned]) {
         let column = plain.column(position).unwrap();
         let mut numbers = Vec::new();
         let has_numbers = column.append_numbers(plain.rows.clone(), &mut numbers);
+        let (mut codes, mut buffer) = (Vec::new(), Vec::new());
+        let dictionary = column.append_codes(plain.rows.clone(), &mut codes, &mut buffer);
         for (index, (row, version)) in plain.rows.clone().zip(versions).enumerate() {
+            assert_eq!(plain.key(row, &mut Vec::new()), version.key);
             let expected = cell(version.value.as_ref().unwrap(), widths, position).unwrap();
             let mut value = Vec::new();
             let has_value = column.append(row, || &version.key, &mut value);
             assert_eq!(has_value.then_some(&*value), expected);
+            assert!(
+                dictionary.as_ref().is_none_or(|it| Some(it[codes[index] as usize]) == expected)
+            );
             assert!(!has_numbers || Some(numbers[index]) == expected.and_then(number_of));
         }
     }
@@ -78,13 +84,11 @@ fn plain_rows_are_the_versions_of_their_range() {
         let (mut rest, projection) = (&expected[..], needing(&options.shape.widths, |_| true));
         let mut cursor = runs.cursor(keys, false, Access::Once).unwrap().projected(&projection);
         while cursor.step().unwrap() {
-            let mut seen = vec![(cursor.key().to_vec(), cursor.stamp())];
-            let take = |key: &[u8], stamp| {
-                random.random_ratio(9, 10).then(|| seen.push((key.to_vec(), stamp))).is_some()
-            };
+            let (first, mut seen) = (cursor.key().to_vec(), vec![cursor.stamp()]);
+            let take = |stamp| random.random_ratio(9, 10).then(|| seen.push(stamp)).is_some();
             let plain = cursor.plain_rows(take).unwrap();
             let own = rest.split_off(..seen.len()).unwrap();
-            assert!(own.iter().map(|it| (it.key.clone(), it.stamp)).eq(seen), "seed {seed}");
+            assert!(own[0].key == first && own.iter().map(|it| it.stamp).eq(seen), "seed {seed}");
             if let Some(plain) = plain {
                 assert!(own.windows(2).all(|pair| pair[0].key != pair[1].key), "seed {seed}");
                 assert_eq!(plain.rows.len(), own.len());
@@ -156,7 +160,7 @@ fn count_rows(file: &Arc<File>, bounds: &[ColumnBounds], column: usize) -> usize
         let keys = KeySpan { lo: &keys.start, hi: Some(&keys.end) };
         let mut cursor = runs.cursor(keys, false, Access::Once).unwrap().projected(&projection);
         while cursor.step().unwrap() {
-            rows += cursor.plain_rows(|_, _| true).unwrap().unwrap().rows.len();
+            rows += cursor.plain_rows(|_| true).unwrap().unwrap().rows.len();
         }
     }
     rows

@@ -17,6 +17,8 @@ use storage::{
     RowColumn, RowLayout, ScanEnd, ScanRange, Shape, StorageError, TransactionState, Width,
 };
 
+use crate::partial_reads::compare_with_whole_reads;
+
 /// Few bytes, so that keys collide and are prefixes of each other.
 const KEYS: [&[u8]; 10] = [
     b"",
@@ -370,6 +372,9 @@ impl Model {
                 }
                 if !reverse {
                     self.check_columns(engine, shard, range, (at, own), &expected)?;
+                }
+                if !reverse && own.is_none() {
+                    compare_with_whole_reads(engine, shard, range, time, types())?;
                 }
             }
         }
