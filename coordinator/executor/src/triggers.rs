@@ -231,6 +231,8 @@ pub(crate) async fn after_statement(
     session: &mut SessionState,
     rounds: Vec<Round>,
 ) -> Result<(), Report> {
+    // A statement that has failed has left its rows.
+    session.statement.changed_rows.clear();
     for round in &rounds {
         let mut follows_move = false;
         round.events.visit(|piece| keep_changed(session, piece, &mut follows_move))?;
@@ -249,6 +251,7 @@ pub(crate) async fn after_statement(
         all_assigned = std::mem::take(&mut session.statement.assigned);
     }
     session.statement.assigned = own;
+    session.statement.changed_rows.clear();
     Ok(())
 }
 
@@ -427,9 +430,6 @@ pub fn fire_for_statement<'a>(
     is_before: bool,
 ) -> BoxFuture<'a, Result<(), Report>> {
     Box::pin(async move {
-        if is_before {
-            session.statement.changed_rows.clear();
-        }
         // The AFTER triggers finish what the BEFORE triggers began.
         let in_order: Vec<&Written> =
             if is_before { written.iter().collect() } else { written.iter().rev().collect() };
