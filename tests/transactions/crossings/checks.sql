@@ -19,7 +19,8 @@ WHERE (relkind = 'r' AND relname !~ '^mirror_of_|_hashed_' OR relname ~ '_hashed
 -- the type has a modifier or is a domain.
 SELECT 'of columns', $$
     SELECT relname, attname, format_type(atttypid, atttypmod), attnotnull, attidentity, attgenerated,
-        CASE WHEN attinhcount = 0 OR format_type(atttypid, atttypmod) !~ '[(]|amount' THEN atthasdef END
+        CASE WHEN attinhcount = 0 OR attgenerated = 's' OR format_type(atttypid, atttypmod) !~ '[(]|amount'
+            THEN atthasdef END
     FROM pg_class c, LATERAL (SELECT * FROM pg_attribute WHERE attrelid = c.oid OFFSET 0) a
     WHERE attnum > 0 AND NOT attisdropped AND relkind IN ('r', 'p') AND relname !~ '^mirror_of_'
         AND relnamespace IN ('postgres'::regnamespace, pg_my_temp_schema())$$
