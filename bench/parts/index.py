@@ -48,6 +48,8 @@ PARTS = [
     arrivals.ARRIVALS,
     steady.BEYOND_MEMORY,
     volume.VOLUME,
+    volume.UUID_KEY,
+    volume.REPLICATED_LOAD,
     steady.AGED_QUEUE,
     steady.ENDURANCE,
     tpch.TPCH,

@@ -9,6 +9,9 @@ from harness.installation import CACHE
 
 TABLE = """CREATE TABLE events (id bigint PRIMARY KEY, created timestamptz, token uuid,
     account int, kind text, amount numeric(10, 2), url text, details jsonb)"""
+UUID_TABLE = TABLE.replace(" PRIMARY KEY", "").replace("uuid", "uuid PRIMARY KEY")
+# The size of a row's values, uncompressed.
+VALUE_BYTES = 170
 INDEXES = "CREATE INDEX ON events (token); CREATE INDEX ON events (account, created);"
 GROUP_BY = "SELECT kind, count(*), sum(amount) FROM events GROUP BY kind"
 BY_KEY = "SELECT account, amount, url FROM events WHERE id = :id;"
@@ -27,6 +30,13 @@ def one_hour(key: int) -> str:
         "SELECT count(*), sum(amount) FROM events "
         f"WHERE created >= '{start}' AND created < '{start + timedelta(hours=1)}'"
     )
+
+
+def insert(rows: int) -> str:
+    """A script for pgbench that adds an event after so many. It takes its key from `keys`."""
+    return f"""\\set account random(0, 49999)
+INSERT INTO events VALUES ({rows} + nextval('keys'), now(), gen_random_uuid(), :account, 'view',
+    1.5, 'https://shop.example.com/category/1/item/1', '{{"device": "phone", "version": 1}}');"""
 
 
 def data_file(rows: int) -> Path:
