@@ -201,8 +201,10 @@ impl Plans {
             )
             .await;
         } else if plan.scans || plan.is_costly {
-            let pending: Vec<_> =
-                plan.basis.tables.values().map(|seen| seen.tracked.settled()).collect();
+            // How to read all of one large table does not depend on its sample, which is slow.
+            let needs_samples = plan.basis.has_conditions || plan.basis.tables.len() > 1;
+            let tracked = plan.basis.tables.values().map(|seen| &seen.tracked);
+            let pending: Vec<_> = tracked.map(|it| it.settled_or_large(!needs_samples)).collect();
             let _late =
                 tokio::time::timeout(STATISTICS_WAIT, futures::future::join_all(pending)).await;
         }

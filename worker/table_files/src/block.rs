@@ -30,6 +30,9 @@ const DESCRIBED_COLUMNS_MAX: usize = 128;
 /// A chunk is narrow if it has at most so many bytes for each version, beside a small header. That
 /// is enough for any number and its bit for NULL.
 const NARROW_BYTES_MAX: usize = 9;
+/// The same for strings in a block that has a wide page anyway. A read of a whole row then costs no
+/// more, and a scan of numbers reads less.
+const NARROW_STRING_BYTES_MAX: usize = 2;
 const CHUNK_HEADER_BYTES: usize = 64;
 
 /// What a version is. Its code is even without a transaction, and 1 higher with one.
@@ -76,6 +79,25 @@ pub(crate) struct BlockBuilder {
 pub(crate) struct EncodedBlock {
     pub(crate) narrow: Vec<u8>,
     pub(crate) wide: Vec<u8>,
+}
+
+impl EncodedBlock {
+    /// Divides the chunks of so many versions among the pages. Each comes with its place in
+    /// `encoded`, and whether it has strings.
+    fn add_chunks(&mut self, encoded: &[u8], chunks: Vec<(Range<usize>, bool)>, versions: usize) {
+        let exceeds = |place: &Range<usize>, bytes: usize| {
+            place.len() > bytes * versions + CHUNK_HEADER_BYTES
+        };
+        let has_wide = chunks.iter().any(|(place, _)| exceeds(place, NARROW_BYTES_MAX));
+        for (place, has_strings) in chunks {
+            let bytes_max =
+                if has_wide && has_strings { NARROW_STRING_BYTES_MAX } else { NARROW_BYTES_MAX };
+            let is_wide = exceeds(&place, bytes_max);
+            put_count(place.len() << 1 | usize::from(is_wide), &mut self.narrow);
+            if is_wide { &mut self.wide } else { &mut self.narrow }
+                .extend_from_slice(&encoded[place]);
+        }
+    }
 }
 
 impl BlockBuilder {
@@ -130,9 +152,9 @@ impl BlockBuilder {
         };
         let complete = forms.iter().map(columns_of).fold(DESCRIBED_COLUMNS_MAX, usize::min);
         let mut tables = self.symbols.iter().filter(|it| it.is_trained()).count();
-        let mut encoded = Vec::new();
+        let (mut encoded, mut places) = (Vec::new(), Vec::with_capacity(chunks.len()));
         for (column, (chunk, symbols)) in chunks.iter().zip(&mut self.symbols).enumerate() {
-            encoded.clear();
+            let start = encoded.len();
             let width = self.widths.get(column).copied().unwrap_or(Width::Varying);
             let had_table = symbols.is_trained();
             if !had_table && tables >= DESCRIBED_COLUMNS_MAX {
@@ -143,10 +165,9 @@ impl BlockBuilder {
             if let Some(bounds) = bounds.get_mut(column) {
                 *bounds = if column < complete { union(*bounds, own) } else { ANY_NUMBERS };
             }
-            let is_wide = encoded.len() > NARROW_BYTES_MAX * keys.len() + CHUNK_HEADER_BYTES;
-            put_count(encoded.len() << 1 | usize::from(is_wide), &mut block.narrow);
-            if is_wide { &mut block.wide } else { &mut block.narrow }.extend_from_slice(&encoded);
+            places.push((start..encoded.len(), own == ANY_NUMBERS));
         }
+        block.add_chunks(&encoded, places, keys.len());
         self.keys.clear();
         self.values.clear();
         self.stamps.clear();

@@ -71,6 +71,8 @@ pub(crate) struct Basis {
     pub(crate) has_trees: bool,
     /// An estimate depends on values in a way that no assumption describes.
     pub(crate) is_specific: bool,
+    /// It has asked for the share of rows that meet a condition.
+    pub(crate) has_conditions: bool,
 }
 
 pub(crate) struct Estimator<'a> {
@@ -222,6 +224,7 @@ impl Estimator<'_> {
 
     /// The share of a table's rows for which some terms on one of its columns hold.
     pub(crate) fn share_of_terms(&self, item: &TableItem, terms: &[&Term]) -> Option<f64> {
+        self.basis.borrow_mut().has_conditions |= !terms.is_empty();
         let (first, statistics) = (terms.first()?, self.statistics(&item.table)?);
         if statistics.sample_rows() == 0 {
             return None;
@@ -275,6 +278,7 @@ impl Estimator<'_> {
             .into_iter()
             .map(|slot| item.position_of(&column(slot)))
             .collect::<Option<_>>()?;
+        self.basis.borrow_mut().has_conditions = true;
         let statistics = self.statistics(&item.table).filter(|known| known.sample_rows() > 0)?;
         let mut sampled = self.sampled.borrow_mut();
         let known =

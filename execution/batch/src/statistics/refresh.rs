@@ -17,7 +17,7 @@ const SUSPECTED_PART: u64 = 50;
 const PAUSE_FACTOR: u32 = 50;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// From so many rows on, their number is published without waiting for the sample.
-const SLOW_ROWS: u64 = 100_000;
+pub(super) const SLOW_ROWS: u64 = 100_000;
 /// How often a table that is being counted is asked for its size, and the pause after each time.
 const COUNT_POLLS_MAX: usize = 6_000;
 const COUNT_POLL_PAUSE: Duration = Duration::from_millis(100);

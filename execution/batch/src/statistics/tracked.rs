@@ -17,7 +17,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::TableStatistics;
-use super::refresh::{History, Urgency};
+use super::refresh::{History, SLOW_ROWS, Urgency};
 use super::store::Store;
 use super::table::reads_alike;
 
@@ -41,7 +41,7 @@ pub struct Tracked {
     generation: AtomicU64,
     state: Mutex<State>,
     requests: Notify,
-    /// The number of the last request whose check has ended.
+    /// The number of the last request whose check has ended. It also signals a new generation.
     served: watch::Sender<u64>,
 }
 
@@ -126,9 +126,16 @@ impl Tracked {
 
     /// Waits until the checks that were requested so far have ended, well or not.
     pub async fn settled(&self) {
+        self.settled_or_large(false).await;
+    }
+
+    /// The same, but if the size `suffices`, only until the table is known to be large.
+    pub async fn settled_or_large(&self, suffices: bool) {
         let requested = self.state.lock().requested;
+        let is_large = || self.current().is_some_and(|known| known.rows >= SLOW_ROWS as f64);
+        let is_enough = |served: &u64| *served >= requested || (suffices && is_large());
         // The sender is a part of `self`, so this does not fail.
-        _ = self.served.subscribe().wait_for(|served| *served >= requested).await;
+        _ = self.served.subscribe().wait_for(is_enough).await;
     }
 
     /// Begins a generation if the change is material, or if `replans`.
@@ -141,6 +148,7 @@ impl Tracked {
         if replans || state.baseline.as_ref().is_none_or(|old| statistics.differs_from(old)) {
             state.baseline = Some(statistics.without_sample());
             self.generation.fetch_add(GENERATION_STEP, Ordering::Release);
+            self.served.send_modify(|_| {});
         }
     }
 

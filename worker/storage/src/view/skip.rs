@@ -173,7 +173,7 @@ mod tests {
             layers.active.write(Timestamp(1), None, &Vec::from_iter((0..1_000).map(deletion)));
             let range = ScanRange { relation, lo: &[], hi: None, reverse };
             let reader = || Reader::new(&transactions, Timestamp(1), None);
-            scan(&layers, range, reader(), &mut |_, _, _| ControlFlow::Break(())).unwrap();
+            scan(&layers, range, reader(), None, &mut |_, _, _| ControlFlow::Break(())).unwrap();
             let skipped = skip(&layers, &range, &start, &reader()).unwrap();
             assert_eq!((skipped.keys, skipped.jumps), (RUN_KEYS_MIN, 1));
         }
