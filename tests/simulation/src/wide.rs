@@ -8,6 +8,7 @@
 //! | [`migrations`] | schema changes beside writers; constraints and indexes hold in the end |
 //! | [`lockers`] | a transaction that only locks does not commit after it has lost its lock |
 //! | [`outcomes`] | a commit that a group has forgotten is not reported as an abort |
+//! | [`deletions`] | a deleted row does not come back |
 //! | [`advisory`] | an advisory lock has one holder, and ends with its scope |
 //! | [`backups`] | a backup's hold keeps one consistent moment |
 //!
@@ -15,6 +16,7 @@
 
 mod advisory;
 mod backups;
+mod deletions;
 mod faults;
 mod lockers;
 mod migrations;
@@ -24,7 +26,7 @@ mod user;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, join_all, join5};
+use futures::future::{join, join_all, join3, join5};
 use tokio::time::timeout;
 
 use self::advisory::Holdings;
@@ -79,7 +81,7 @@ async fn seed(cluster: &Arc<Cluster>) -> Result<SeedSummary, String> {
         join_all(migrations.iter().map(|migration| migration.run(&user))),
         lockers::run(&user),
         holdings.run(&user),
-        join(backups::take(&user), outcomes::run(&user)),
+        join3(backups::take(&user), outcomes::run(&user), deletions::run(&user)),
     ));
     let trouble = Box::pin(async {
         _ = timeout(TROUBLE, Box::pin(join(faults.cause(), faults.cause()))).await;
@@ -88,7 +90,7 @@ async fn seed(cluster: &Arc<Cluster>) -> Result<SeedSummary, String> {
         network.trace.note("calm", [0; 3], String::new);
     });
     let (worked, ()) = join(timeout(TROUBLE + CLIENTS_LIMIT, working), trouble).await;
-    let (_, reports, (), pool, (backup, commits)) =
+    let (_, reports, (), pool, (backup, commits, notes)) =
         worked.map_err(|_| format!("clients still wait {CLIENTS_LIMIT:?} after the last fault"))?;
 
     scenario::whole(cluster).await?;
@@ -97,6 +99,7 @@ async fn seed(cluster: &Arc<Cluster>) -> Result<SeedSummary, String> {
     drop(pool);
     eventually(async || scenario::no_lock_remains(cluster).await).await?;
     outcomes::check(&commits, &eventually(async || outcomes::rows(cluster).await).await?)?;
+    eventually(async || notes.check(&user).await).await?;
     history.check(&eventually(async || scenario::final_state(cluster, false).await).await?)?;
     for (migration, report) in migrations.iter().zip(&reports) {
         migration.check(report, &eventually(async || migration.inspect(&user).await).await?)?;
@@ -113,6 +116,7 @@ async fn seed(cluster: &Arc<Cluster>) -> Result<SeedSummary, String> {
 async fn create_tables(cluster: &Arc<Cluster>, migrations: &[Migration]) -> Result<(), String> {
     let mut statements = vec![outcomes::table()];
     statements.extend(lockers::tables());
+    statements.extend(deletions::tables());
     statements.extend(migrations::tables(migrations));
     let probe = Probe::new(cluster)?;
     for statement in statements {

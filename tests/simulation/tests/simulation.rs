@@ -105,7 +105,7 @@ fn advisory_locks_that_are_not_reported_are_found() {
 
 #[test]
 fn a_deletion_that_is_removed_before_its_row_is_found() {
-    finds("deletion-removed-early", "restarts");
+    finds_in("unreplicated", "deletion-removed-early", "wide", &["but is there"]);
 }
 
 #[test]
