@@ -2,7 +2,7 @@
 //! lies in this group with all of its table. Writers that know the index maintain it meanwhile.
 //!
 //! Many rows are read without locks (`scan`), and their entries are sorted (`sorted_run`): written
-//! in order, each page of the index is written once for each run.
+//! in order, the table files of one run need no merge.
 //!
 //! The entries are written in chunks. While the table has had no writer since the run was read,
 //! they are written as they are, and a writer that comes waits for the chunk. Otherwise each row is
@@ -158,7 +158,7 @@ impl Build {
         let (mut spans, mut rows) = (read(false, move || build.spans()).await?, 0);
         while !spans.is_empty() {
             let watch = self.core.writers.watch(self.table);
-            let scanned = self.scan_all(spans).await?;
+            let scanned = self.scan_all(spans, &watch).await?;
             let mut later = BTreeSet::new();
             if let Some(duplicate) = self.write_run(scanned.run, &watch, &mut later).await? {
                 return Ok(Err(duplicate));
@@ -203,7 +203,7 @@ impl Build {
         let merge = |mut run: SortedRun| async move {
             let rows = if watch.has_seen_writers() { CHUNK_ROWS } else { UNLOCKED_CHUNK_ROWS };
             let (entries, rest) =
-                read(false, move || Ok((run.take(rows, CHUNK_BYTES), run))).await?;
+                read(false, move || Ok((run.take(rows, CHUNK_BYTES)?, run))).await?;
             Ok((!entries.is_empty()).then_some((entries, rest)))
         };
         let write = |entries| async move {

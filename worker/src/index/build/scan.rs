@@ -11,12 +11,13 @@ use super::Build;
 use super::sorted_run::{Collector, SortedRun};
 use crate::error::Result;
 use crate::index::entries::PARTITION_PREFIX;
+use crate::locks::writers::Watch;
 use crate::read::{after, first_key, middle, read};
 
 /// Spans that are read at once, each by a thread. A power of two.
 pub(super) const SPANS_MAX: usize = 4;
-/// Rows of a run, whether they have entries or not.
-const RUN_ROWS: u64 = 1 << 22;
+/// Rows that are read in one step, whether they have entries or not.
+const SCANNED_ROWS: u64 = 1 << 22;
 
 /// The keys `lo..hi` of the table.
 pub(super) struct Span {
@@ -73,28 +74,46 @@ impl Build {
 
     /// Reads until a run is full. A row that is inserted meanwhile has a writer that knows the
     /// index.
-    pub(super) async fn scan_all(&self, spans: Vec<Span>) -> Result<Scanned> {
-        let (count, mut collectors) = (spans.len(), Vec::new());
-        let scans = spans.into_iter().map(|span| {
-            let build = self.clone();
-            read(false, move || build.scan(span, count))
-        });
-        let (mut rows, mut rest, mut undecided) = (0, Vec::new(), Vec::new());
-        for part in try_join_all(scans).await? {
-            rows += part.rows;
-            collectors.push(part.entries);
-            rest.extend(part.rest);
-            if let ScanEnd::Undecided(transaction) = part.end {
-                undecided.push(transaction);
+    ///
+    /// Once the watch has seen a writer, the rows of the run will be read again in the order of
+    /// their entries. So the run does not spill then, and its rows are few enough for the caches.
+    pub(super) async fn scan_all(&self, spans: Vec<Span>, watch: &Watch) -> Result<Scanned> {
+        let run = SortedRun::new(if self.global.is_some() { 0 } else { PARTITION_PREFIX });
+        let mut scanned = Scanned { rows: 0, run, rest: spans, undecided: Vec::new() };
+        loop {
+            self.scan_further(&mut scanned).await?;
+            if scanned.rest.is_empty() || !scanned.undecided.is_empty() || watch.has_seen_writers()
+            {
+                return Ok(scanned);
+            }
+            let has_room;
+            (has_room, scanned) = read(false, move || Ok((scanned.run.spill(), scanned))).await?;
+            if !has_room {
+                return Ok(scanned);
             }
         }
-        Ok(Scanned { rows, run: SortedRun::of(collectors).await?, rest, undecided })
     }
 
-    /// Reads one of `count` spans, until its share of the run is full. Blocks.
-    fn scan(&self, span: Span, count: usize) -> Result<Part> {
-        let prefix = if self.global.is_some() { 0 } else { PARTITION_PREFIX };
-        let (mut entries, rows_max) = (Collector::new(prefix, count), RUN_ROWS / count as u64);
+    /// Reads until the run's memory is full.
+    async fn scan_further(&self, scanned: &mut Scanned) -> Result<()> {
+        let (count, mut collectors) = (scanned.rest.len(), Vec::new());
+        let scans = std::mem::take(&mut scanned.rest).into_iter().map(|span| {
+            let (build, entries) = (self.clone(), scanned.run.collector(count));
+            read(false, move || build.scan(span, entries, SCANNED_ROWS / count as u64))
+        });
+        for part in try_join_all(scans).await? {
+            scanned.rows += part.rows;
+            collectors.push(part.entries);
+            scanned.rest.extend(part.rest);
+            if let ScanEnd::Undecided(transaction) = part.end {
+                scanned.undecided.push(transaction);
+            }
+        }
+        scanned.run.add(collectors).await
+    }
+
+    /// Reads at most so many rows of a span, until the collector is full. Blocks.
+    fn scan(&self, span: Span, mut entries: Collector, rows_max: u64) -> Result<Part> {
         let (mut rows, mut next, mut end) = (0, Some(span.lo), ScanEnd::Done);
         while let Some(lo) = next.take_if(|_| end == ScanEnd::Done) {
             let (partition, mut last, mut made) = (self.source_of(&lo), None::<Vec<u8>>, Ok(()));

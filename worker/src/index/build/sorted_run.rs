@@ -1,13 +1,16 @@
-//! The index entries of many rows, in memory and in the order of their keys.
+//! The index entries of many rows, in the order of their keys.
 //!
 //! Entries are collected in blocks that fit a processor's cache. Another thread sorts each full
 //! block while the next is filled, and the blocks are merged as the entries are taken.
+//!
+//! Runs that overlap make the storage merge the whole index again. So a run that has filled its
+//! memory can spill its blocks, and take more. It then has one piece of each block in memory.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::cmp::Ordering;
 use std::collections::binary_heap::PeekMut;
+use std::collections::{BinaryHeap, VecDeque};
 
-use batch::memory::{Reservation, batch_bytes};
+use batch::memory::{Extent, Reservation, SpillFile, batch_bytes};
 use bytes::{Buf, BufMut, Bytes};
 use common::ids::{PartitionId, Timestamp};
 use tokio::task::JoinHandle;
@@ -18,6 +21,9 @@ use crate::index::entries::{Entry, EntryMaker};
 /// A run takes the memory of so many batches at most: an eighth of the statements' budget.
 const BATCHES_MAX: usize = 32;
 const BLOCK_BYTES: usize = if cfg!(test) { 128 } else { 1 << 20 };
+const PIECE_BYTES: usize = BLOCK_BYTES / 64;
+/// The pieces of spilled blocks take the memory of so many further batches at most.
+const PIECE_BATCHES_MAX: usize = 16;
 /// Before the key and the value of each entry: their lengths, the version of its row, and whether
 /// it is unique.
 const HEADER_BYTES: usize = 17;
@@ -96,7 +102,7 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    pub(super) fn new(prefix: usize, sharers: usize) -> Self {
+    fn new(prefix: usize, sharers: usize) -> Self {
         Self {
             prefix,
             sharers,
@@ -177,63 +183,149 @@ impl Collector {
     }
 }
 
+/// What is left of a sorted block. In a heap, the one with the least key comes first.
+struct Cursor {
+    /// The [`head`] of its next entry.
+    head: u128,
+    /// The entries that are in memory: at least one.
+    rest: Bytes,
+    /// Its position among the spilled blocks, if it is one.
+    spilled: Option<usize>,
+}
+
+impl Ord for Cursor {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let by_keys = || Record::of(&other.rest).key.cmp(Record::of(&self.rest).key);
+        other.head.cmp(&self.head).then_with(by_keys)
+    }
+}
+
+impl PartialOrd for Cursor {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Cursor {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Cursor {}
+
+/// Takes whole entries from the start of a block, until they fill a piece.
+fn next_piece<'a>(block: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let mut end = 0;
+    while end < PIECE_BYTES.min(block.len()) {
+        end += Record::of(&block[end..]).size();
+    }
+    block.split_off(..end).filter(|piece| !piece.is_empty())
+}
+
 /// See the module.
 pub(super) struct SortedRun {
-    /// Each with the position of its next entry.
-    blocks: Vec<(Vec<u8>, usize)>,
+    blocks: BinaryHeap<Cursor>,
     prefix: usize,
-    _memory: Vec<Reservation>,
+    /// For the blocks that are not spilled.
+    memory: Vec<Reservation>,
+    /// The pieces of each spilled block that are still in the file.
+    spilled: Vec<VecDeque<Extent>>,
+    file: SpillFile,
+    piece_memory: Reservation,
 }
 
 impl SortedRun {
-    /// Of the entries of all collectors, which have the same prefix.
-    pub(super) async fn of(mut collectors: Vec<Collector>) -> Result<Self> {
+    /// One without entries, whose keys will all have the same first `prefix` bytes.
+    pub(super) fn new(prefix: usize) -> Self {
+        let (blocks, memory, spilled, file) = Default::default();
+        let piece_memory = Reservation::spillable("an index build");
+        Self { blocks, prefix, memory, spilled, file, piece_memory }
+    }
+
+    /// One of so many that collect entries for it at once.
+    pub(super) fn collector(&self, sharers: usize) -> Collector {
+        Collector::new(self.prefix, sharers)
+    }
+
+    /// Adds the entries of its collectors.
+    pub(super) async fn add(&mut self, mut collectors: Vec<Collector>) -> Result<()> {
         collectors.iter_mut().for_each(Collector::sort_block);
-        let (mut blocks, mut memory, mut prefix) = (Vec::new(), Vec::new(), 0);
         for collector in collectors {
             for block in collector.sorting {
                 let block =
                     block.await.map_err(|error| WorkerError::Background(error.to_string()))?;
-                blocks.push((block, 0));
+                let head = head(Record::of(&block).key, self.prefix);
+                self.blocks.push(Cursor { head, rest: block.into(), spilled: None });
             }
-            memory.push(collector.memory);
-            prefix = collector.prefix;
+            self.memory.push(collector.memory);
         }
-        Ok(Self { blocks, prefix, _memory: memory })
+        Ok(())
+    }
+
+    /// Frees its memory for further entries. Returns false if it has too many blocks for that, or
+    /// if the file takes no more; it then still has all its entries. Blocks.
+    pub(super) fn spill(&mut self) -> bool {
+        let more = (self.blocks.len() - self.spilled.len()) * PIECE_BYTES;
+        if self.blocks.len() * PIECE_BYTES > PIECE_BATCHES_MAX * batch_bytes()
+            || self.piece_memory.grow(more).is_err()
+        {
+            return false;
+        }
+        let mut blocks = std::mem::take(&mut self.blocks).into_vec();
+        let is_spilled = blocks.iter_mut().filter(|it| it.spilled.is_none()).all(|block| {
+            let mut rest = &*block.rest;
+            let first = Bytes::copy_from_slice(next_piece(&mut rest).unwrap_or_default());
+            let others = std::iter::from_fn(|| next_piece(&mut rest));
+            let Ok(extents) = others.map(|piece| self.file.append(piece)).collect() else {
+                return false;
+            };
+            (block.rest, block.spilled) = (first, Some(self.spilled.len()));
+            self.spilled.push(extents);
+            true
+        });
+        self.blocks = blocks.into();
+        if is_spilled {
+            self.memory.clear();
+        }
+        is_spilled
     }
 
     /// Takes the next entries, with the versions of their rows, until they are so many or have so
     /// many bytes, and one more if it has the key of the last. They keep none of the run's memory.
-    pub(super) fn take(&mut self, count_max: usize, bytes_max: usize) -> Vec<(Timestamp, Entry)> {
-        let mut starts: Vec<usize> = self.blocks.iter().map(|(_, start)| *start).collect();
-        let first = |number: usize, start: usize| {
-            let rest = &self.blocks[number].0[start..];
-            let key = (!rest.is_empty()).then(|| Record::of(rest).key)?;
-            Some(Reverse((head(key, self.prefix), key, number)))
-        };
-        let mut heap: BinaryHeap<_> =
-            starts.iter().enumerate().filter_map(|(at, start)| first(at, *start)).collect();
-        let left = self.blocks.iter().map(|(block, start)| block.len() - start).sum::<usize>();
-        let (mut bytes, mut count) =
-            (Vec::with_capacity(left.min(bytes_max.saturating_add(bytes_max / 64))), 0);
+    pub(super) fn take(
+        &mut self,
+        count_max: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<(Timestamp, Entry)>> {
+        let (mut bytes, mut count) = (Vec::new(), 0);
+        // Where the last entry begins, unless it was the one more.
         let mut last = None;
-        while let Some(mut least) = heap.peek_mut() {
-            let Reverse((_, key, number)) = *least;
+        while let Some(mut least) = self.blocks.peek_mut() {
+            let record = Record::of(&least.rest);
             let is_full = count >= count_max || bytes.len() >= bytes_max;
-            if is_full && last != Some(key) {
+            if is_full && last.is_none_or(|last| Record::of(&bytes[last..]).key != record.key) {
                 break;
             }
-            last = (!is_full).then_some(key);
-            let rest = &self.blocks[number].0[starts[number]..];
-            let size = Record::of(rest).size();
-            bytes.extend_from_slice(&rest[..size]);
-            (starts[number], count) = (starts[number] + size, count + 1);
-            match first(number, starts[number]) {
-                Some(next) => *least = next,
-                None => _ = PeekMut::pop(least),
+            let size = record.size();
+            if count == 0 {
+                bytes
+                    .reserve(size.saturating_mul(count_max).min(bytes_max).min(BLOCK_BYTES) + size);
             }
+            (last, count) = ((!is_full).then_some(bytes.len()), count + 1);
+            bytes.extend_from_slice(&least.rest[..size]);
+            if size < least.rest.len() {
+                least.rest.advance(size);
+            } else if let Some(piece) = least.spilled.and_then(|at| self.spilled[at].pop_front()) {
+                least.rest = self.file.read(piece)?.into();
+            } else {
+                PeekMut::pop(least);
+                continue;
+            }
+            least.head = head(Record::of(&least.rest).key, self.prefix);
         }
-        self.blocks.iter_mut().zip(starts).for_each(|(block, start)| block.1 = start);
         let mut bytes = Bytes::from(bytes);
         let entry = |_| {
             let Record { key, value_len, version, is_unique } = Record::of(&bytes);
@@ -242,7 +334,7 @@ impl SortedRun {
             let key = bytes.split_to(key_len);
             (version, Entry { key, value: bytes.split_to(value_len), unique: is_unique })
         };
-        (0..count).map(entry).collect()
+        Ok((0..count).map(entry).collect())
     }
 }
 
@@ -274,10 +366,11 @@ mod tests {
                 )
                 .unwrap();
         }
-        let mut run = SortedRun::of(collectors.into()).await.unwrap();
-        let chunks =
-            [run.take(3, usize::MAX), run.take(usize::MAX, 1), run.take(usize::MAX, usize::MAX)];
-        assert_eq!(run.take(1, 1), []);
+        let mut run = SortedRun::new(PARTITION_PREFIX);
+        run.add(collectors.into()).await.unwrap();
+        let chunks = [(3, usize::MAX), (usize::MAX, 1), (usize::MAX, usize::MAX)]
+            .map(|(count, bytes)| run.take(count, bytes).unwrap());
+        assert_eq!(run.take(1, 1).unwrap(), []);
         assert_eq!(chunks.each_ref().map(Vec::len), [3, 1, 4]);
         keys.sort();
         let expected = keys.map(|key| {
@@ -287,14 +380,37 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn spilled_entries_are_merged_with_later_ones() {
+        const ENTRIES: u32 = 30_000;
+        let mut run = SortedRun::new(0);
+        for round in 0..3 {
+            assert!(run.spill());
+            let mut collector = run.collector(1);
+            for number in (round..ENTRIES).step_by(3).map(|it| it * 7_919 % ENTRIES) {
+                let key = Bytes::copy_from_slice(&number.to_be_bytes());
+                let entry = Entry { value: key.clone(), key, unique: false };
+                collector.add(Timestamp(number.into()), &entry).unwrap();
+            }
+            run.add(vec![collector]).await.unwrap();
+        }
+        assert!(run.file.size() > 256 << 10);
+        let chunks = std::iter::repeat_with(|| run.take(1_000, usize::MAX).unwrap());
+        let versions =
+            chunks.take_while(|it| !it.is_empty()).flatten().map(|(version, _)| version.0);
+        assert!(versions.eq(0..ENTRIES.into()));
+    }
+
+    #[tokio::test]
     async fn a_duplicate_shows_within_one_chunk() {
         let mut collector = Collector::new(0, 1);
         for key in [1, 2, 2, 2, 3] {
             let key = Bytes::from(vec![key]);
             collector.add(Timestamp(1), &Entry { value: key.clone(), key, unique: true }).unwrap();
         }
-        let mut run = SortedRun::of(vec![collector]).await.unwrap();
-        let mut keys = || run.take(2, usize::MAX).iter().map(|it| it.1.key[0]).collect::<Vec<_>>();
+        let mut run = SortedRun::new(0);
+        run.add(vec![collector]).await.unwrap();
+        let mut keys =
+            || run.take(2, usize::MAX).unwrap().iter().map(|it| it.1.key[0]).collect::<Vec<_>>();
         assert_eq!([keys(), keys()], [vec![1, 2, 2], vec![2, 3]]);
     }
 }
