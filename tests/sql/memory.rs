@@ -4,6 +4,7 @@
 
 mod constraints;
 mod extremes;
+mod indexes;
 mod locks;
 
 use std::time::Duration;

@@ -11,6 +11,9 @@
 //! so that a build never takes part in a deadlock. An entry gets its row's version, which makes the
 //! build idempotent.
 //!
+//! Rows are read again in the order of their entries, which is fast only if they fit the caches. So
+//! a run that has spilled is given up at the first writer, and its rows are taken in short runs.
+//!
 //! The index has the rows as they are when it is complete, and as they are later. A snapshot from
 //! before that may see older versions of rows that the index never had: as in PostgreSQL, such a
 //! snapshot must not be read through it.
@@ -21,6 +24,7 @@ mod sorted_run;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -77,6 +81,14 @@ struct Build {
     global: Option<Arc<CatalogState>>,
     /// The partitions whose entries are sorted together, in order: for a local index, one.
     sources: Arc<[OwnedPartition]>,
+}
+
+/// How the writing of a run has ended.
+enum RunEnd {
+    Written,
+    Duplicate(WriteOutcome),
+    /// Only some of its entries are written.
+    GivenUp,
 }
 
 /// What a chunk is made of.
@@ -156,12 +168,19 @@ impl Build {
     async fn run(self) -> Result<Built> {
         let build = self.clone();
         let (mut spans, mut rows) = (read(false, move || build.spans()).await?, 0);
+        let mut may_spill = true;
         while !spans.is_empty() {
             let watch = self.core.writers.watch(self.table);
-            let scanned = self.scan_all(spans, &watch).await?;
+            let is_undisturbed = || may_spill && !self.reads_again(&watch);
+            let scanned = self.scan_all(spans.clone(), is_undisturbed).await?;
             let mut later = BTreeSet::new();
-            if let Some(duplicate) = self.write_run(scanned.run, &watch, &mut later).await? {
-                return Ok(Err(duplicate));
+            match self.write_run(scanned.run, &watch, &mut later).await? {
+                RunEnd::Written => {}
+                RunEnd::Duplicate(duplicate) => return Ok(Err(duplicate)),
+                RunEnd::GivenUp => {
+                    may_spill = false;
+                    continue;
+                }
             }
             if let Some(duplicate) = self.locked_rows(later).await? {
                 return Ok(Err(duplicate));
@@ -172,6 +191,11 @@ impl Build {
             (spans, rows) = (scanned.rest, rows + scanned.rows);
         }
         Ok(Ok(rows))
+    }
+
+    /// Whether the rows that were read since a watch began must be read again.
+    fn reads_again(&self, watch: &Watch) -> bool {
+        self.has_writers && watch.has_seen_writers()
     }
 
     /// The partition of a row.
@@ -199,8 +223,13 @@ impl Build {
         run: SortedRun,
         watch: &Watch,
         later: &mut BTreeSet<Bytes>,
-    ) -> Result<Option<WriteOutcome>> {
+    ) -> Result<RunEnd> {
+        let is_given_up = &AtomicBool::new(false);
         let merge = |mut run: SortedRun| async move {
+            if run.is_spilled() && self.reads_again(watch) {
+                is_given_up.store(true, Ordering::Relaxed);
+                return Ok(None);
+            }
             let rows = if watch.has_seen_writers() { CHUNK_ROWS } else { UNLOCKED_CHUNK_ROWS };
             let (entries, rest) =
                 read(false, move || Ok((run.take(rows, CHUNK_BYTES)?, run))).await?;
@@ -215,8 +244,8 @@ impl Build {
         let mut chunks = chunks.try_buffered(CHUNKS_AT_ONCE).boxed();
         let (mut unsynced, mut syncing) = (0, None);
         while let Some((duplicate, locked)) = chunks.try_next().await? {
-            if duplicate.is_some() {
-                return Ok(duplicate);
+            if let Some(duplicate) = duplicate {
+                return Ok(RunEnd::Duplicate(duplicate));
             }
             later.extend(locked);
             unsynced += 1;
@@ -227,7 +256,8 @@ impl Build {
                 (unsynced, syncing) = (0, Some(common::tasks::spawn("index_sync", sync)));
             }
         }
-        self.core.refuse_removed(self.table, Timestamp::MAX).map(|()| None)
+        self.core.refuse_removed(self.table, Timestamp::MAX)?;
+        Ok(if is_given_up.load(Ordering::Relaxed) { RunEnd::GivenUp } else { RunEnd::Written })
     }
 
     /// Writes all entries of a source, chunk by chunk. Where a lock is taken, the row's key is

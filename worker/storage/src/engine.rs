@@ -428,6 +428,12 @@ impl Engine {
         self.shared.space.is_tight()
     }
 
+    /// The free space of the disk; none if that is [tight](Self::is_space_tight).
+    pub fn spare_disk_bytes(&self) -> u64 {
+        let available = self.shared.space.measure();
+        if self.is_space_tight() { 0 } else { available }
+    }
+
     /// The oldest frame still there.
     pub fn log_start(&self) -> LogPosition {
         self.shared.files.start()

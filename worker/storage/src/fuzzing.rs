@@ -21,8 +21,8 @@ use crate::sync_marker::{self, Mark};
 
 const SEAL: Seal = Seal { key: 1, from: LogPosition(0) };
 
-/// Reads the bytes as a segment of the log, and as a plain and a compressed body. What is decoded must
-/// survive encoding and decoding.
+/// Reads the bytes as a segment of the log, and as a plain and a compressed body. What is
+/// decoded must survive encoding and decoding.
 pub fn log_frames(bytes: &[u8]) {
     replay(bytes.to_vec());
     let framed = |length: &[u8], gap: usize| {

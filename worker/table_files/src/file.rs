@@ -15,8 +15,8 @@
 //! summary, or nothing if its owner has kept those.
 //!
 //! A read by key takes the root, a filter, an index page and a block, all through the cache. Scans
-//! of columns and merges leave no blocks in the cache. Reading ahead ends with the section, so a scan
-//! of narrow columns takes no wide ones from the disk.
+//! of columns and merges leave no blocks in the cache. Reading ahead ends with the section, so a
+//! scan of narrow columns takes no wide ones from the disk.
 //!
 //! A file names no directory, shard or relation, so it can be shipped and shared as it is.
 

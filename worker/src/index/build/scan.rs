@@ -1,6 +1,7 @@
 //! Reads the rows of a build, several spans of keys at once, and sorts their entries into a run.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{Timestamp, TransactionId};
@@ -11,7 +12,6 @@ use super::Build;
 use super::sorted_run::{Collector, SortedRun};
 use crate::error::Result;
 use crate::index::entries::PARTITION_PREFIX;
-use crate::locks::writers::Watch;
 use crate::read::{after, first_key, middle, read};
 
 /// Spans that are read at once, each by a thread. A power of two.
@@ -20,6 +20,7 @@ pub(super) const SPANS_MAX: usize = 4;
 const SCANNED_ROWS: u64 = 1 << 22;
 
 /// The keys `lo..hi` of the table.
+#[derive(Clone)]
 pub(super) struct Span {
     lo: Bytes,
     hi: Option<Bytes>,
@@ -73,21 +74,23 @@ impl Build {
     }
 
     /// Reads until a run is full. A row that is inserted meanwhile has a writer that knows the
-    /// index.
-    ///
-    /// Once the watch has seen a writer, the rows of the run will be read again in the order of
-    /// their entries. So the run does not spill then, and its rows are few enough for the caches.
-    pub(super) async fn scan_all(&self, spans: Vec<Span>, watch: &Watch) -> Result<Scanned> {
+    /// index. The run spills for as long as `may_spill` says so.
+    pub(super) async fn scan_all(
+        &self,
+        spans: Vec<Span>,
+        may_spill: impl Fn() -> bool,
+    ) -> Result<Scanned> {
         let run = SortedRun::new(if self.global.is_some() { 0 } else { PARTITION_PREFIX });
         let mut scanned = Scanned { rows: 0, run, rest: spans, undecided: Vec::new() };
         loop {
             self.scan_further(&mut scanned).await?;
-            if scanned.rest.is_empty() || !scanned.undecided.is_empty() || watch.has_seen_writers()
-            {
+            if scanned.rest.is_empty() || !scanned.undecided.is_empty() || !may_spill() {
                 return Ok(scanned);
             }
             let has_room;
-            (has_room, scanned) = read(false, move || Ok((scanned.run.spill(), scanned))).await?;
+            let engine = Arc::clone(&self.core.engine);
+            let spill = move || Ok((scanned.run.spill(engine.spare_disk_bytes()), scanned));
+            (has_room, scanned) = read(false, spill).await?;
             if !has_room {
                 return Ok(scanned);
             }

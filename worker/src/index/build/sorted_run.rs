@@ -265,9 +265,19 @@ impl SortedRun {
         Ok(())
     }
 
+    /// Whether it has more entries than its memory holds.
+    pub(super) fn is_spilled(&self) -> bool {
+        !self.spilled.is_empty()
+    }
+
     /// Frees its memory for further entries. Returns false if it has too many blocks for that, or
-    /// if the file takes no more; it then still has all its entries. Blocks.
-    pub(super) fn spill(&mut self) -> bool {
+    /// if the disk with `free_bytes` lacks the room; it then still has all its entries. Blocks.
+    pub(super) fn spill(&mut self, free_bytes: u64) -> bool {
+        let in_memory: u64 = self.blocks.iter().map(|block| block.rest.len() as u64).sum();
+        // The index may take as much as the file, and the next entries as much as these.
+        if free_bytes < self.file.size() + 3 * in_memory {
+            return false;
+        }
         let more = (self.blocks.len() - self.spilled.len()) * PIECE_BYTES;
         if self.blocks.len() * PIECE_BYTES > PIECE_BATCHES_MAX * batch_bytes()
             || self.piece_memory.grow(more).is_err()
@@ -384,7 +394,8 @@ mod tests {
         const ENTRIES: u32 = 30_000;
         let mut run = SortedRun::new(0);
         for round in 0..3 {
-            assert!(run.spill());
+            assert!(round == 0 || !run.spill(256 << 10));
+            assert!(run.spill(u64::MAX));
             let mut collector = run.collector(1);
             for number in (round..ENTRIES).step_by(3).map(|it| it * 7_919 % ENTRIES) {
                 let key = Bytes::copy_from_slice(&number.to_be_bytes());

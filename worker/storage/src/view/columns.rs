@@ -11,8 +11,8 @@
 //! not make blocks: it may never be repeated. Before each range, it passes over the keys that its
 //! [bounds](super::bounds) exclude.
 //!
-//! Keys take more time and memory than most columns. A block gets them only when a scan needs a part
-//! of it, or has rows of memtables to merge into it.
+//! Keys take more time and memory than most columns. A block gets them only when a scan needs a
+//! part of it, or has rows of memtables to merge into it.
 
 use std::ops::ControlFlow;
 use std::path::Path;

@@ -1,0 +1,42 @@
+//! Index builds whose entries do not fit the budget.
+
+use std::time::Duration;
+
+use tests::client::Client;
+use tests::partita::Partita;
+
+use super::{ENVIRONMENT, STATEMENT_LIMIT};
+
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v text);
+    INSERT INTO t SELECT i, repeat(md5(i::text), 8) FROM generate_series(1, 60000) i";
+
+#[test]
+fn a_build_that_spills_is_complete_also_if_a_writer_comes_late() {
+    let directory = tempfile::tempdir().unwrap();
+    let partita = Partita::start_with(directory.path(), &[], &ENVIRONMENT).unwrap();
+    let [mut builder, mut writer] = [(); 2].map(|()| Client::connect(partita.address()).unwrap());
+    builder.set_limit(STATEMENT_LIMIT);
+    builder.execute(TABLE).unwrap();
+    let folder = directory.path().join("data/spill");
+    let has_spilled = || {
+        let folders = std::fs::read_dir(&folder).into_iter().flatten().flatten();
+        folders.flat_map(|it| std::fs::read_dir(it.path())).flatten().next().is_some()
+    };
+    for (name, writes) in [("alone", false), ("beside", true)] {
+        std::thread::scope(|scope| {
+            let build = format!("CREATE INDEX CONCURRENTLY {name} ON t (v)");
+            let builder = &mut builder;
+            let building = scope.spawn(move || builder.execute(&build).unwrap());
+            while !has_spilled() {
+                assert!(!building.is_finished(), "the build has not spilled");
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            if writes {
+                writer.execute("UPDATE t SET v = 'new' WHERE id IN (1, 2)").unwrap();
+                writer.execute("DELETE FROM t WHERE id IN (3, 4)").unwrap();
+            }
+        });
+        let faults = builder.execute(&format!("SELECT * FROM partita.verify_index('{name}')"));
+        assert_eq!(faults.unwrap().rows, Vec::<Vec<Option<String>>>::new(), "{name}");
+    }
+}
