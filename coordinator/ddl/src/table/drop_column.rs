@@ -1,6 +1,7 @@
 //! ALTER TABLE … DROP COLUMN. The column's constraints and indexes go with it; whatever else
 //! depends on it goes only with CASCADE.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use catalog::objects::{Column, ForeignKey, Generated, Inheritance, Sequence, Table, View};
@@ -32,6 +33,8 @@ use crate::table::only::Propagated;
 /// What depends on the columns that go.
 #[derive(Default)]
 struct Dependents {
+    /// The tables whose foreign keys go with their own copies of the columns.
+    heirs: Vec<Oid>,
     /// Each in words, with the line that says what it depends on.
     described: Vec<(String, String)>,
     keys: Vec<DependentKey>,
@@ -61,8 +64,9 @@ pub(super) async fn drop(
     let only = alteration.only;
     let (mut waiting, mut reached) = (vec![table.oid], Vec::new());
     let before = DdlContext::of(session);
+    let heirs = if only { Vec::new() } else { losing_heirs(session, table.oid, name) };
     while let Some(oid) = waiting.pop() {
-        let gone = drop_in(session, oid, name, cascade).await?;
+        let gone = drop_in(session, (oid, &heirs), name, cascade).await?;
         reached.push(oid);
         for child in children(session, oid) {
             let child = alteration.open(session, child).await?;
@@ -95,6 +99,24 @@ pub(super) async fn drop(
         }
     }
     Ok(())
+}
+
+/// The descendants of a table that have a column from there alone.
+fn losing_heirs(session: &SessionState, table: Oid, name: &str) -> Vec<Oid> {
+    let (mut waiting, mut heirs, mut left) = (vec![table], Vec::new(), BTreeMap::new());
+    while let Some(parent) = waiting.pop() {
+        for oid in children(session, parent) {
+            let own =
+                session.state().table(oid).and_then(|it| Some(it.column_named(name)?.inheritance));
+            let Some(inheritance) = own.map(|own| left.entry(oid).or_insert(own)) else { continue };
+            if *inheritance == Inheritance::FROM_PARENT {
+                heirs.push(oid);
+                waiting.push(oid);
+            }
+            one_parent_less(inheritance, false);
+        }
+    }
+    heirs
 }
 
 /// Drops the defaults that still use a sequence which has gone with what `what` describes.
@@ -134,9 +156,10 @@ pub(super) async fn drop_defaults_using(
 }
 
 /// Drops a column of one table, and the generated columns that read it. Returns their names.
+/// The `heirs` lose the column too.
 async fn drop_in(
     session: &mut SessionState,
-    oid: Oid,
+    (oid, heirs): (Oid, &[Oid]),
     name: &str,
     cascade: bool,
 ) -> Result<Vec<String>, Report> {
@@ -149,7 +172,7 @@ async fn drop_in(
     let gone: Vec<&Column> =
         std::iter::once(column).chain(table.visible_columns().filter(is_derived)).collect();
     let what = describe_column(&context, &table, column);
-    let mut dependents = Dependents::default();
+    let mut dependents = Dependents { heirs: heirs.to_vec(), ..Dependents::default() };
     for derived in &gone[1..] {
         dependents.note(describe_column(&context, &table, derived), &what);
         dependents.add(session, &context, (&table, derived), &gone);
@@ -185,7 +208,11 @@ impl Dependents {
                 && !goes_anyway
         };
         for key in referencing_keys(context, table, &what, depends) {
-            self.note(key.described(context), &what);
+            let is_gone = |own: &Column| own.name == gone[0].name;
+            let mut columns = key.key.columns.iter().filter_map(|it| key.child.column(*it));
+            if !(self.heirs.contains(&key.child.oid) && columns.any(is_gone)) {
+                self.note(key.described(context), &what);
+            }
             self.keys.push(key);
         }
         let of_table = describe_relation(context, table.oid);
