@@ -5,7 +5,7 @@
 //! The other tasks are in the folders that they serve.
 
 mod horizon;
-mod shapes;
+pub(crate) mod shapes;
 mod storage_cleanup;
 
 use std::collections::HashMap;

@@ -4,6 +4,7 @@
 //! State:
 //! - [`fence`]: the seals, in memory and in the log.
 //! - [`copier`]: how far the copy of a handover is. [`copies`] keeps them.
+//! - [`batch`]: what one round of a copy sends. [`shipment`]: the table files that it is sending.
 //!
 //! Operations:
 //! - [`admission`]: what reads, locks and writes do at a seal.
@@ -11,8 +12,10 @@
 //! - [`target`]: imports, and removes the rows of retired partitions.
 
 pub(crate) mod admission;
+mod batch;
 pub(crate) mod copier;
 pub(crate) mod copies;
 pub(crate) mod fence;
+mod shipment;
 pub(crate) mod source;
 pub(crate) mod target;

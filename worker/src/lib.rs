@@ -17,6 +17,7 @@
 //! | `vector` | the graphs of vector indexes, and searches for the nearest rows |
 //! | `capture` | the group's part of the change stream |
 //! | `handover` | moves, splits and merges of partitions: copying and seals |
+//! | `ingestion` | whole table files in the log, for index builds and handovers |
 //! | `maintenance` | the sample of requests, and checks of indexes |
 //! | `sizes` | estimated rows and bytes of each partition |
 //! | `background` | periodic tasks |
@@ -37,6 +38,7 @@ mod error;
 mod handover;
 pub mod identity;
 mod index;
+mod ingestion;
 mod locks;
 mod maintenance;
 mod read;

@@ -204,6 +204,11 @@ impl Placed {
         KeyRange { lo: self.partition.lower.clone(), hi: self.upper.clone() }
     }
 
+    /// Whether a key is among those.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        *self.partition.lower <= *key && self.upper.as_deref().is_none_or(|upper| key < upper)
+    }
+
     /// Whether both have their rows in the same shard of the same group.
     pub fn is_beside(&self, other: &Partition) -> bool {
         (self.partition.group, self.partition.shard) == (other.group, other.shard)

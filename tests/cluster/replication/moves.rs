@@ -2,6 +2,7 @@
 //! each, so no failover can interfere.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tests::client::{Client, ClientError};
@@ -265,4 +266,40 @@ fn a_dynamic_table_splits_as_it_grows_and_merges_as_it_shrinks() {
         "t|1",
     );
     assert_eq!(run(&mut client, "SELECT count(*) FROM t"), "10");
+}
+
+/// A table whose rows and index entries are worth table files.
+const LARGE: &str = "\
+    CREATE TABLE t (id int PRIMARY KEY, v text) WITH (partitions = 1); \
+    INSERT INTO t SELECT g, (SELECT string_agg(md5(g || ' ' || i), '') FROM generate_series(1, 8) i) \
+    FROM generate_series(1, 30000) g; CREATE INDEX t_v ON t (v); CHECKPOINT";
+
+#[test]
+fn a_large_partition_goes_as_files_and_keeps_the_writes_meanwhile() {
+    let directory = directory();
+    let cluster = Cluster::start(directory.path(), 3).unwrap();
+    let [mut operator, mut writer] = [(); 2].map(|()| Client::connect(cluster.address()).unwrap());
+    run(&mut operator, LARGE);
+    let is_done = AtomicBool::new(false);
+    let deleted = std::thread::scope(|scope| {
+        let writing = scope.spawn(|| {
+            let mut deleted = 0;
+            while !is_done.load(Ordering::Relaxed) && deleted < 10_000 {
+                deleted += 1;
+                let id = deleted * 7_919 % 15_000 + 1;
+                run(&mut writer, &format!("DELETE FROM t WHERE id = {id}"));
+                run(&mut writer, &format!("UPDATE t SET v = 'new' WHERE id = {id} + 15000"));
+            }
+            deleted
+        });
+        move_on(&mut operator, "t", 0);
+        let merge = split(&mut operator, "t", 0);
+        run(&mut operator, &merge);
+        move_on(&mut operator, "t", 0);
+        is_done.store(true, Ordering::Relaxed);
+        writing.join().unwrap()
+    });
+    let counts = run(&mut operator, "SELECT count(*), count(*) FILTER (WHERE v = 'new') FROM t");
+    assert_eq!(counts, format!("{}|{deleted}", 30_000 - deleted));
+    assert_eq!(run(&mut operator, "SELECT * FROM partita.verify_index('t_v')"), "");
 }

@@ -36,6 +36,10 @@ const END_LIMIT: Duration = Duration::from_secs(120);
 pub(crate) fn start(cluster: &Arc<Cluster>, fault_profile: FaultProfile) -> Option<JoinHandle<()>> {
     let is_wanted = matches!(fault_profile, FaultProfile::Moves | FaultProfile::Streams)
         || (fault_profile == FaultProfile::Any && cluster.network.random.permille(300));
+    if is_wanted {
+        // The tables are far too small to go as table files otherwise.
+        cluster.network.shrink_limits(|name| ["input of a file", "abandoned file"].contains(&name));
+    }
     is_wanted.then(|| common::tasks::spawn("moves", operate(Arc::clone(cluster))))
 }
 

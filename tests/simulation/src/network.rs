@@ -29,6 +29,9 @@ use crate::injected_bugs::InjectedBug;
 use crate::random::RandomSource;
 use crate::trace::Trace;
 
+/// Chooses limits by their names.
+type IsShrunk = fn(&str) -> bool;
+
 /// Until a caller learns that a connection has broken, at most.
 const BROKEN_MS_MAX: u64 = 4_000;
 /// The same for a commit or prepare that stalls.
@@ -96,8 +99,8 @@ pub(crate) struct Network {
     pub(crate) trace: Trace,
     pub(crate) observer: Observer,
     bug: Mutex<Option<InjectedBug>>,
-    /// In a seed that shrinks the nodes' limits: those that were asked for so far.
-    limits: Mutex<Option<BTreeMap<&'static str, u64>>>,
+    /// In a seed that shrinks the nodes' limits: which of them, and those asked for so far.
+    limits: Mutex<Option<(IsShrunk, BTreeMap<&'static str, u64>)>>,
     nodes: Mutex<Nodes>,
     restarts: mpsc::UnboundedSender<Restart>,
 }
@@ -156,9 +159,9 @@ impl Network {
         *self.bug.lock() = bug;
     }
 
-    /// From now on, each limit that a node asks for may be lower than usual.
-    pub(crate) fn shrink_limits(&self) {
-        *self.limits.lock() = Some(BTreeMap::new());
+    /// From now on, these limits may be lower than usual when a node asks for them.
+    pub(crate) fn shrink_limits(&self, is_shrunk: IsShrunk) {
+        *self.limits.lock() = Some((is_shrunk, BTreeMap::new()));
     }
 
     /// Begins a life.
@@ -564,7 +567,9 @@ impl Simulation for Hooks {
 
     fn limit(&self, name: &'static str, least: u64, usual: u64) -> u64 {
         let (mut limits, random) = (self.0.limits.lock(), &self.0.random);
-        let Some(limits) = limits.as_mut() else { return usual };
+        let Some((_, limits)) = limits.as_mut().filter(|(is_shrunk, _)| is_shrunk(name)) else {
+            return usual;
+        };
         *limits.entry(name).or_insert_with(|| {
             // Half of the choices are near the least value, which a uniform one would rarely be.
             let most = *random.pick(&[least, 4 * least, usual, u64::MAX]);

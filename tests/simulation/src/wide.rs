@@ -67,7 +67,7 @@ async fn seed(cluster: &Arc<Cluster>) -> Result<SeedSummary, String> {
     };
     let rates = random.choose_fault_rates(FaultProfile::Wide);
     network.trace.note("plan", [0; 3], || format!("{plan:?} {rates:?} {:?}", network.bug()));
-    network.shrink_limits();
+    network.shrink_limits(|_| true);
     random.set_fault_rates(rates);
 
     // The clients go on after the faults have ended, for a limited time.

@@ -51,7 +51,8 @@ impl Shapes {
     }
 }
 
-fn shape_of(state: &CatalogState, relation: RelationId) -> Option<Shape> {
+/// The shape of a table or an index that the catalog has.
+pub(crate) fn shape_of(state: &CatalogState, relation: RelationId) -> Option<Shape> {
     let table = state.table_of_storage(relation)?;
     if table.storage == relation {
         let widths = table.row_types().into_iter().map(Width::of).collect();

@@ -3,7 +3,8 @@
 //! The last catalog version whose drops are done is in shard 0's metadata, so a worker that was
 //! away catches up. The storage gives the disk space back by itself.
 //!
-//! The same task writes the shapes of relations, so that none is written after its drop.
+//! The same task writes the shapes of relations, so that none is written after its drop, and
+//! discards the pieces of abandoned table files.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use super::shapes::Shapes;
 use crate::commit::Job;
 use crate::core::Core;
 use crate::error::Result;
+use crate::ingestion::AbandonedFiles;
 use crate::read::read;
 
 /// Between looks.
@@ -30,10 +32,13 @@ pub(crate) async fn run(core: Arc<Core>, stop: CancellationToken) {
     let mut done = CatalogVersion(stored(&core));
     // The oldest snapshot at the last look, unless that look failed.
     let mut seen = None;
-    let mut shapes = Shapes::default();
+    let (mut shapes, mut abandoned) = (Shapes::default(), AbandonedFiles::default());
     while stop.run_until_cancelled(beat(PAUSE)).await.is_some() {
         if let Some(Err(error)) = stop.run_until_cancelled(shapes.write(&core)).await {
             tracing::debug!(%error, "the shapes of relations could not be written");
+        }
+        if let Some(Err(error)) = stop.run_until_cancelled(abandoned.discard(&core)).await {
+            tracing::debug!(%error, "the pieces of abandoned table files could not be discarded");
         }
         // A snapshot from before a drop still reads what was there; below the oldest one nobody is
         // let in.

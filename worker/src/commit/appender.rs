@@ -261,10 +261,12 @@ pub(super) fn newest_in(frame: &Frame) -> Timestamp {
     let timestamps = frame.iter().filter_map(|(_, record)| match record {
         Record::Write { at, .. } | Record::Prepare { at, .. } => Some(*at),
         Record::Decide { outcome, .. } => *outcome,
+        Record::Attach(attachment) => Some(attachment.newest),
         Record::Provisional { .. }
         | Record::Undo { .. }
         | Record::Metadata { .. }
         | Record::DropRange { .. }
+        | Record::FilePiece { .. }
         | Record::Opaque(_) => None,
     });
     timestamps.max().unwrap_or(Timestamp::MIN)

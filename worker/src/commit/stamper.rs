@@ -136,6 +136,8 @@ pub(super) fn fill_in(frame: &mut Frame, stamp: Timestamp) {
             | Record::Decide { .. }
             | Record::Metadata { .. }
             | Record::DropRange { .. }
+            | Record::FilePiece { .. }
+            | Record::Attach(_)
             | Record::Opaque(_) => {}
         }
     }

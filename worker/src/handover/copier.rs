@@ -2,38 +2,32 @@
 //!
 //! It scans the sources once, and follows the log from before the scan. A committed record goes out
 //! as it is. Of an open transaction only the keys are kept, and read again when it has ended.
-//! Sending a version twice changes nothing.
+//! Sending a version twice changes nothing. The scan of a large span goes out as table files.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use catalog::objects::rebalancing::{Handover, Part, Placed};
+use catalog::objects::rebalancing::Handover;
+use catalog::state::CatalogState;
 use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::KeyRange;
-use storage::{Change, Engine, Frame, Record, ScanRange};
+use storage::{Attachment, Change, Engine, Frame, History, Record, ScanRange};
 
+use super::batch::{Batch, Span};
+use super::shipment::Shipment;
 use crate::error::Result;
-use crate::index::entries::{PARTITION_PREFIX, partition_prefix, stored_key, with_prefix};
+use crate::ingestion::file_shape;
 use crate::read::after;
 
+/// Bytes of one import, but for the versions of its last key and those that waited for a file.
+pub(super) const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Memory for the keys of open transactions. Beyond it, all is scanned again for what such a
 /// transaction has written.
 const KEY_BYTES_MAX: usize = 8 << 20;
-/// What a version takes beside its key and value.
-const VERSION_BYTES: usize = 16;
-
-/// Stored keys that are copied: the rows of a source, or its entries in a local index.
-#[derive(Debug)]
-struct Span {
-    relation: RelationId,
-    shard: ShardId,
-    range: KeyRange,
-    is_index: bool,
-    /// Those that get its keys.
-    targets: Vec<Placed>,
-}
+/// A round that fills files holds up no commit, and scans so many times as much as another sends.
+const FILLING_FACTOR: usize = 4;
 
 /// Keys of a span whose versions from `since` on are to be read.
 #[derive(Debug)]
@@ -43,45 +37,10 @@ struct Task {
     since: Timestamp,
 }
 
-/// Versions for the target.
-#[derive(Debug, Default)]
-pub(crate) struct Batch {
-    records: BTreeMap<(ShardId, Timestamp), Vec<Change>>,
-    pub(crate) bytes: usize,
-}
-
-impl Batch {
-    /// An index entry gets the prefix of its row's new partition. The deletion of one does not name
-    /// its row, and goes to all. So do the links of a vector index's graph.
-    fn add(&mut self, span: &Span, key: &Bytes, at: Timestamp, value: Option<Bytes>) -> Result<()> {
-        let row_key = if span.is_index {
-            value.as_deref().map(stored_key).transpose()?.filter(|key| !key.is_empty())
-        } else {
-            Some(&**key)
-        };
-        for target in span.targets.iter().filter(|target| {
-            span.targets.len() == 1 || row_key.is_none_or(|key| target.range().contains(key))
-        }) {
-            let key = if span.is_index {
-                with_prefix(target.partition.id, &key[PARTITION_PREFIX..])
-            } else {
-                key.clone()
-            };
-            self.bytes += VERSION_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len);
-            let change =
-                Change { relation: span.relation, key, value: value.clone(), before: None };
-            self.records.entry((target.partition.shard, at)).or_default().push(change);
-        }
-        Ok(())
-    }
-
-    /// All versions of a key are in one frame, so that the target never has a deletion without what
-    /// it deletes.
-    pub(crate) fn frame(self) -> Frame {
-        self.records
-            .into_iter()
-            .map(|((shard, at), changes)| (shard, Record::Write { at, changes }))
-            .collect()
+impl Task {
+    /// Whether it is a scan of all versions, and not one for the writes of a transaction.
+    fn is_first(&self) -> bool {
+        self.since == Timestamp::MIN
     }
 }
 
@@ -95,6 +54,8 @@ pub(crate) struct Copier {
     pub(crate) awaited: Option<Vec<TransactionId>>,
     spans: Vec<Span>,
     tasks: VecDeque<Task>,
+    /// That of the first scan among the tasks, or of one that has ended.
+    shipment: Option<Shipment>,
     /// What each open transaction has written, by span; `None` if that is too much.
     open: BTreeMap<TransactionId, Option<Vec<(usize, Bytes)>>>,
     key_bytes: usize,
@@ -103,13 +64,14 @@ pub(crate) struct Copier {
 impl Copier {
     /// Everything before `position` is applied by the time that it first scans.
     pub(crate) fn new(handover: Arc<Handover>, position: LogPosition) -> Self {
-        let spans: Vec<Span> = handover.parts.iter().flat_map(spans_of).collect();
+        let spans: Vec<Span> = handover.parts.iter().flat_map(Span::all_of).collect();
         let mut copier = Self {
             handover,
             position,
             awaited: None,
             spans,
             tasks: VecDeque::new(),
+            shipment: None,
             open: BTreeMap::new(),
             key_bytes: 0,
         };
@@ -124,7 +86,7 @@ impl Copier {
 
     /// Whether [`Self::read`] has something to do.
     pub(crate) fn has_tasks(&self) -> bool {
-        !self.tasks.is_empty()
+        !self.tasks.is_empty() || self.shipment.is_some()
     }
 
     fn scan_all(&mut self, since: Timestamp) {
@@ -148,6 +110,10 @@ impl Copier {
                     Record::Provisional { transaction, at, changes } => {
                         (at, Some(transaction), changes)
                     }
+                    Record::Attach(Attachment { relation, lo, hi, .. }) => {
+                        self.scan_attached((shard, relation), &KeyRange { lo, hi: Some(hi) });
+                        continue;
+                    }
                     _ => continue,
                 };
                 for Change { relation, key, value, .. } in changes {
@@ -158,7 +124,7 @@ impl Copier {
                     };
                     match (self.spans.iter().position(is_in), writer) {
                         (Some(span), Some(writer)) => self.note_open(writer, span, &key),
-                        (Some(span), None) => batch.add(&self.spans[span], &key, at, value)?,
+                        (Some(span), None) => self.add((span, &key), at, value.as_ref(), batch)?,
                         (None, _) => {}
                     }
                 }
@@ -166,6 +132,18 @@ impl Copier {
             self.position = next;
         }
         Ok(())
+    }
+
+    /// Has the keys of a file read, whose versions the log does not show.
+    fn scan_attached(&mut self, place: (ShardId, RelationId), keys: &KeyRange) {
+        let spans = self.spans.iter().enumerate();
+        let spans = spans.filter(|(_, span)| (span.shard, span.relation) == place);
+        let tasks = spans.map(|(span, Span { range, .. })| Task {
+            span,
+            range: range.intersect(keys),
+            since: Timestamp::MIN,
+        });
+        self.tasks.extend(tasks.filter(|task| !task.range.is_empty()));
     }
 
     fn note_open(&mut self, writer: TransactionId, span: usize, key: &[u8]) {
@@ -197,86 +175,160 @@ impl Copier {
         }
     }
 
+    /// Whether a batch takes no more rows, counting those that wait for a file.
+    pub(crate) fn is_full(&self, batch: &Batch) -> bool {
+        batch.bytes + self.shipment.as_ref().map_or(0, |it| it.deferred.bytes) >= BATCH_BYTES_MAX
+    }
+
+    /// Adds a version as a row: to the batch, unless it is a deletion that must wait for a file.
+    fn add(
+        &mut self,
+        (span, key): (usize, &[u8]),
+        at: Timestamp,
+        value: Option<&Bytes>,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let awaited = self.shipment.as_mut().filter(|it| value.is_none() && it.covers(span, key));
+        awaited.map_or(batch, |it| &mut it.deferred).add(&self.spans[span], key, at, value)
+    }
+
     /// Reads until the batch has `bytes_max`; the keys of ended transactions come first, and count
     /// for nothing. Answers the bytes that count. Blocks.
     pub(crate) fn read(
         &mut self,
-        engine: &Engine,
+        (engine, state): (&Engine, &CatalogState),
         batch: &mut Batch,
         bytes_max: usize,
-        batch_bytes_max: usize,
     ) -> Result<usize> {
-        let mut scanned = 0;
-        while scanned < bytes_max
-            && batch.bytes < batch_bytes_max
+        let mut counted = 0;
+        while counted < bytes_max
+            && !self.is_full(batch)
             && let Some(task) = self.tasks.pop_front()
         {
-            let (span, is_first) = (&self.spans[task.span], task.since == Timestamp::MIN);
-            let (before, mut undecided, mut last, mut added) =
-                (batch.bytes, Vec::new(), Bytes::new(), Ok(()));
-            let limit = if is_first { before + bytes_max - scanned } else { batch_bytes_max };
-            let range = ScanRange {
-                relation: span.relation,
-                lo: &task.range.lo,
-                hi: task.range.hi.as_deref(),
-                reverse: false,
-            };
-            let is_done = engine.view(span.shard).histories(range, task.since, &mut |history| {
-                // Later writers are in the log.
-                undecided.extend(
-                    history
-                        .undecided
-                        .iter()
-                        .filter(|_| is_first)
-                        .map(|id| (*id, history.key.clone())),
-                );
-                added = history
-                    .committed
-                    .into_iter()
-                    .try_for_each(|(at, value)| batch.add(span, &history.key, at, value));
-                last = history.key;
-                if added.is_ok() && batch.bytes + undecided.len() * size_of_key(&last) < limit {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
+            if !task.is_first() {
+                self.read_rows(engine, task, batch, usize::MAX)?;
+                continue;
+            }
+            if self.shipment.is_none() {
+                self.shipment = self.begin_shipment(engine, state, &task)?;
+            }
+            match &self.shipment {
+                None => counted += self.read_rows(engine, task, batch, bytes_max - counted)?,
+                Some(shipment) => {
+                    match shipment.is_open() {
+                        true => {
+                            self.fill(engine, task, bytes_max.saturating_mul(FILLING_FACTOR))?
+                        }
+                        false => self.tasks.push_front(task),
+                    }
+                    break;
                 }
-            })?;
-            added?;
-            undecided.into_iter().for_each(|(writer, key)| self.note_open(writer, task.span, &key));
-            scanned += if is_first { batch.bytes - before } else { 0 };
-            if !is_done {
-                self.tasks.push_front(Task {
-                    range: KeyRange { lo: after(&last), hi: task.range.hi },
-                    ..task
-                });
-                break;
             }
         }
-        Ok(scanned)
+        Ok(counted + self.send(batch, bytes_max.saturating_sub(counted)))
+    }
+
+    fn scan_range<'a>(&self, task: &'a Task) -> (ShardId, ScanRange<'a>) {
+        let (Span { shard, relation, .. }, range) = (&self.spans[task.span], &task.range);
+        let (lo, hi) = (&*range.lo, range.hi.as_deref());
+        (*shard, ScanRange { relation: *relation, lo, hi, reverse: false })
+    }
+
+    /// A shipment for the next keys of a scan, if enough of them are left.
+    fn begin_shipment(
+        &self,
+        engine: &Engine,
+        state: &CatalogState,
+        task: &Task,
+    ) -> Result<Option<Shipment>> {
+        let (shard, range) = self.scan_range(task);
+        let shape = file_shape(state, range.relation, engine.view(shard).stored_bytes(range)?);
+        let span = (task.span, &self.spans[task.span]);
+        Ok(shape.map(|shape| Shipment::new(engine, span, task.range.lo.clone(), &shape)))
+    }
+
+    /// Gives `take` the versions of a task's keys until it says that it is full, and puts the rest
+    /// of the task back. Returns whether there is none.
+    fn scan(
+        &mut self,
+        engine: &Engine,
+        task: Task,
+        mut take: impl FnMut(&mut Self, History) -> Result<bool>,
+    ) -> Result<bool> {
+        let (shard, range) = self.scan_range(&task);
+        let (mut last, mut is_full, mut noted) = (Vec::new(), Ok(false), 0);
+        let is_done = engine.view(shard).histories(range, task.since, &mut |history| {
+            // Later writers are in the log.
+            for writer in history.undecided.iter().filter(|_| task.is_first()) {
+                self.note_open(*writer, task.span, &history.key);
+                noted += size_of_key(&history.key);
+            }
+            (*history.key).clone_into(&mut last);
+            is_full = take(self, history);
+            match is_full {
+                Ok(false) if noted < BATCH_BYTES_MAX => ControlFlow::Continue(()),
+                _ => ControlFlow::Break(()),
+            }
+        })?;
+        is_full?;
+        if !is_done {
+            let range = KeyRange { lo: after(&last), hi: task.range.hi };
+            self.tasks.push_front(Task { range, ..task });
+        }
+        Ok(is_done)
+    }
+
+    /// Adds about so many bytes of a task as rows. Returns the bytes that the round has used up.
+    fn read_rows(
+        &mut self,
+        engine: &Engine,
+        task: Task,
+        batch: &mut Batch,
+        bytes_max: usize,
+    ) -> Result<usize> {
+        let (span, before) = (task.span, batch.bytes);
+        let is_done = self.scan(engine, task, |copier, History { key, committed, .. }| {
+            for (at, value) in &committed {
+                copier.add((span, &key), *at, value.as_ref(), batch)?;
+            }
+            Ok(batch.bytes - before >= bytes_max || copier.is_full(batch))
+        })?;
+        Ok((batch.bytes - before).max(if is_done { 0 } else { bytes_max }))
+    }
+
+    /// Adds about so many bytes of a task to the shipment, which ends with the task at the latest.
+    fn fill(&mut self, engine: &Engine, task: Task, bytes_max: usize) -> Result<()> {
+        let Some(mut shipment) = self.shipment.take() else { return Ok(()) };
+        let mut bytes = 0;
+        let is_done = self.scan(engine, task, |copier, history| {
+            bytes += shipment.add(&copier.spans[shipment.span], history)?;
+            Ok(bytes >= bytes_max || shipment.is_full())
+        })?;
+        if is_done || shipment.is_full() {
+            shipment.close(&self.spans[shipment.span]);
+        }
+        self.shipment = Some(shipment);
+        Ok(())
+    }
+
+    /// Adds the next part of the shipment, if that is closed. Returns the bytes that count.
+    ///
+    /// Once the deletions that wait for it keep the copy from following the log, it is closed and
+    /// sent at full speed.
+    fn send(&mut self, batch: &mut Batch, bytes_max: usize) -> usize {
+        let Some(shipment) = &mut self.shipment else { return 0 };
+        let is_urgent = shipment.deferred.bytes >= BATCH_BYTES_MAX / 2;
+        if is_urgent {
+            shipment.close(&self.spans[shipment.span]);
+        }
+        let sent = shipment.send(batch, if is_urgent { BATCH_BYTES_MAX } else { bytes_max });
+        if let Some(shipment) = self.shipment.take_if(|shipment| shipment.is_sent()) {
+            batch.append(shipment.deferred);
+        }
+        sent.min(bytes_max)
     }
 }
 
 fn size_of_key(key: &[u8]) -> usize {
     size_of::<(usize, Bytes)>() + key.len()
-}
-
-/// Rows that stay in their shard are left alone; index entries always get a new prefix.
-fn spans_of(part: &Part) -> Vec<Span> {
-    let mut spans = Vec::new();
-    for source in &part.sources {
-        let span = |relation, range, is_index| Span {
-            relation,
-            shard: source.partition.shard,
-            range,
-            is_index,
-            targets: part.targets.clone(),
-        };
-        if part.targets.iter().any(|target| !source.is_beside(&target.partition)) {
-            spans.push(span(part.relation, source.range(), false));
-        }
-        spans.extend(part.indexes.iter().map(|index| {
-            span(*index, KeyRange::prefix(&partition_prefix(source.partition.id)), true)
-        }));
-    }
-    spans
 }

@@ -11,7 +11,8 @@ use futures::future::join_all;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
 use tokio::time::{sleep, timeout};
 
-use super::copier::{Batch, Copier};
+use super::batch::Batch;
+use super::copier::{BATCH_BYTES_MAX, Copier};
 use super::fence::{Closed, Seal};
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
@@ -20,8 +21,6 @@ use crate::locks::{LockKey, Owner};
 use crate::read::read;
 use crate::txn::participants::Phase;
 
-/// Bytes of one import, but for the versions of its last key.
-const BATCH_BYTES_MAX: usize = 4 << 20;
 /// A copy whose last batch was smaller has caught up.
 const CAUGHT_UP_BYTES: usize = 256 << 10;
 /// Bytes of the log that one batch looks at.
@@ -137,7 +136,7 @@ impl Core {
     ) -> Result<(Copier, Bytes, Round)> {
         let (mut batch, limit) =
             (Batch::default(), end.min(LogPosition(copier.position.0 + LOG_BYTES_MAX)));
-        while copier.position < limit && batch.bytes < BATCH_BYTES_MAX {
+        while copier.position < limit && !copier.is_full(&batch) {
             let frames = self.engine.read_log(copier.position, READ_BYTES)?;
             if frames.is_empty() {
                 break;
@@ -145,7 +144,7 @@ impl Core {
             copier.follow(frames, &mut batch)?;
         }
         copier.release(|id| self.participants.get(id).is_none());
-        let scanned = copier.read(&self.engine, &mut batch, bytes_max, BATCH_BYTES_MAX)?;
+        let scanned = copier.read((&self.engine, &self.cache.current()), &mut batch, bytes_max)?;
         let round = Round {
             scanned,
             bytes: batch.bytes,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use catalog::objects::rebalancing::RetiredPartition;
 use catalog::state::CatalogState;
 use common::fail_point;
-use common::ids::{CatalogVersion, PartitionId, RelationId};
+use common::ids::{CatalogVersion, PartitionId, RelationId, ShardId};
 use partition::range::{KeyRange, normalise};
 use rpc::handover_api::{FeedMark, HandoverReply};
 use storage::{Frame, Record};
@@ -37,6 +37,17 @@ impl Core {
         seal: Option<&Seal>,
         work: impl FnOnce(&CatalogState) -> Option<Frame>,
     ) -> Result<bool> {
+        self.append_holding((), version, seal, work).await
+    }
+
+    /// As [`Self::append_fenced`], with a guard that is kept until the frame is applied.
+    async fn append_holding(
+        self: &Arc<Self>,
+        guard: impl Send + 'static,
+        version: CatalogVersion,
+        seal: Option<&Seal>,
+        work: impl FnOnce(&CatalogState) -> Option<Frame>,
+    ) -> Result<bool> {
         let writing = Arc::clone(&self.fence.writing).lock_owned().await;
         let stored = Stored::load(&self.engine)?;
         let state = self.state(version.max(stored.floor)).await?;
@@ -46,7 +57,8 @@ impl Core {
             "the floor of the handover fence only rises",
         );
         frame.push(stored.raised(&state, seal)?);
-        self.pipeline.submit(Job::plain(frame).then(Box::new(move |_| drop(writing)))).await?;
+        let release = Box::new(move |_| drop((writing, guard)));
+        self.pipeline.submit(Job::plain(frame).then(release)).await?;
         Ok(true)
     }
 
@@ -64,12 +76,22 @@ impl Core {
         id: CatalogVersion,
         body: &Bytes,
     ) -> Result<HandoverReply> {
-        let frame = storage::decode_body(body)
-            .filter(|frame| frame.iter().all(|(_, record)| matches!(record, Record::Write { .. })));
+        let is_of_file = |it: &Record| matches!(it, Record::FilePiece { .. } | Record::Attach(_));
+        let is_allowed = |it: &Record| is_of_file(it) || matches!(it, Record::Write { .. });
+        let frame =
+            storage::decode_body(body).filter(|frame| frame.iter().all(|(_, it)| is_allowed(it)));
         let mut frame = frame.ok_or_else(|| {
             WorkerError::Background("the rows of a handover cannot be read".to_owned())
         })?;
-        // The record of the floor ends the import.
+        let only_sender = match frame.iter().any(|(_, record)| is_of_file(record)) {
+            true => Some(Arc::clone(&self.file_pieces).lock_owned().await),
+            false => None,
+        };
+        let is_missing = |(shard, record): &(ShardId, Record)| matches!(record, Record::Attach(file) if !self.engine.has_arrived(*shard, file));
+        if frame.iter().any(is_missing) {
+            return Ok(HandoverReply::Lost);
+        }
+        // The first record that is no write ends the import: at the latest that of the floor.
         frame.insert(0, import_marker());
         let is_wanted = |state: &CatalogState| {
             let handover = state.handover(id).filter(|handover| handover.to == self.id);
@@ -80,8 +102,8 @@ impl Core {
                 })
             })
         };
-        let is_done =
-            self.append_fenced(id, None, |state| is_wanted(state).then_some(frame)).await?;
+        let work = |state: &CatalogState| is_wanted(state).then_some(frame);
+        let is_done = self.append_holding(only_sender, id, None, work).await?;
         fail_point::reached("handover.imported");
         Ok(if is_done { HandoverReply::Done } else { HandoverReply::Lost })
     }

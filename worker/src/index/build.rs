@@ -4,25 +4,28 @@
 //! Many rows are read without locks (`scan`), and their entries are sorted (`sorted_run`): written
 //! in order, the table files of one run need no merge.
 //!
-//! The entries are written in chunks. While the table has had no writer since the run was read,
-//! they are written as they are, and a writer that comes waits for the chunk. Otherwise each row is
+//! While the table has had no writer since the run was read, its entries are written as they are:
+//! many of a local index as whole table files (`files`), and others in chunks of rows. A writer that
+//! comes waits for the record that commits one of these. After a writer, each row of a chunk is
 //! locked (and its entry, in a unique index) and read again, so the entry follows the newest
 //! committed state. Locks are only tried: a row that another transaction has locked is taken later,
 //! so that a build never takes part in a deadlock. An entry gets its row's version, which makes the
 //! build idempotent.
 //!
 //! Rows are read again in the order of their entries, which is fast only if they fit the caches. So
-//! a run that has spilled is given up at the first writer, and its rows are taken in short runs.
+//! a long run is given up at the first writer, and its rows are taken in short runs.
 //!
 //! The index has the rows as they are when it is complete, and as they are later. A snapshot from
 //! before that may see older versions of rows that the index never had: as in PostgreSQL, such a
 //! snapshot must not be read through it.
 
+mod files;
 mod global;
 mod scan;
 mod sorted_run;
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -42,6 +45,7 @@ use crate::commit::{Job, STAMP};
 use crate::core::{Core, OwnedPartition};
 use crate::error::{Result, WorkerError};
 use crate::index::entries::{Entry, EntryMaker, stored_key, table_key, with_pending_columns};
+use crate::ingestion::file_shape;
 use crate::locks::writers::{Watch, Writing};
 use crate::locks::{Held, LockKey};
 use crate::read::{after, read};
@@ -62,8 +66,8 @@ const CHUNKS_AT_ONCE: usize = 3;
 /// The log is synced in the background after so many chunks, which leaves little for the end.
 const CHUNKS_PER_SYNC: usize = 12;
 /// So many partitions are built at once, or more if their spans leave cores idle: one is read while
-/// the entries of another are written.
-const PARTITIONS_AT_ONCE_MIN: usize = 2;
+/// the entries of another are written. Each has a table file in memory.
+const PARTITIONS_AT_ONCE: RangeInclusive<usize> = 2..=8;
 
 /// The rows that were seen, or the duplicate that has ended the work.
 type Built = std::result::Result<u64, WriteOutcome>;
@@ -81,6 +85,8 @@ struct Build {
     global: Option<Arc<CatalogState>>,
     /// The partitions whose entries are sorted together, in order: for a local index, one.
     sources: Arc<[OwnedPartition]>,
+    /// Into how many spans their keys are divided. A power of two.
+    spans: usize,
 }
 
 /// How the writing of a run has ended.
@@ -135,6 +141,12 @@ impl Core {
         }
         let maker =
             Arc::new(EntryMaker::new(&with_pending_columns(&state, &table, &index), &index)?);
+        let (sources, threads) = (self.owned(&state, table.storage), common::tasks::threads());
+        let together = if global.is_some() { sources.len() } else { 1 };
+        let at_once = (threads / scan::SPANS_MIN)
+            .clamp(*PARTITIONS_AT_ONCE.start(), *PARTITIONS_AT_ONCE.end())
+            .min(sources.len() / together.max(1))
+            .max(1);
         let build = Build {
             core: Arc::clone(self),
             maker,
@@ -142,16 +154,15 @@ impl Core {
             has_writers,
             is_unique: index.unique,
             global,
-            sources: self.owned(&state, table.storage).into(),
+            sources: sources.into(),
+            spans: (threads / at_once).next_power_of_two().max(scan::SPANS_MIN),
         };
-        let together = if build.global.is_some() { build.sources.len() } else { 1 };
         let builds: Vec<_> = build
             .sources
             .chunks(together)
             .map(|sources| Build { sources: sources.into(), ..build.clone() })
             .collect();
         let partitions = stream::iter(builds).map(Build::run);
-        let at_once = PARTITIONS_AT_ONCE_MIN.max(common::tasks::threads() / scan::SPANS_MAX);
         let (mut partitions, mut rows) = (partitions.buffer_unordered(at_once), 0);
         while let Some(built) = partitions.next().await {
             match built? {
@@ -167,18 +178,25 @@ impl Core {
 impl Build {
     async fn run(self) -> Result<Built> {
         let build = self.clone();
-        let (mut spans, mut rows) = (read(false, move || build.spans()).await?, 0);
-        let mut may_spill = true;
+        let (mut spans, mut rows) = (read(false, move || build.divide()).await?, 0);
+        let mut was_given_up = false;
         while !spans.is_empty() {
             let watch = self.core.writers.watch(self.table);
-            let is_undisturbed = || may_spill && !self.reads_again(&watch);
-            let scanned = self.scan_all(spans.clone(), is_undisturbed).await?;
+            let is_undisturbed = || !was_given_up && !self.reads_again(&watch);
+            let (run, scanned) = self.scan_run(spans.clone(), is_undisturbed).await?;
+            let shape = (self.global.is_none() && is_undisturbed())
+                .then(|| file_shape(&self.core.cache.current(), self.maker.storage, scanned.bytes));
             let mut later = BTreeSet::new();
-            match self.write_run(scanned.run, &watch, &mut later).await? {
+            let end = match shape.flatten() {
+                Some(shape) => self.attach_run(run, shape, &watch).await?,
+                None => self.write_run(run, scanned.is_long, &watch, &mut later).await?,
+            };
+            self.core.refuse_removed(self.table, Timestamp::MAX)?;
+            match end {
                 RunEnd::Written => {}
                 RunEnd::Duplicate(duplicate) => return Ok(Err(duplicate)),
                 RunEnd::GivenUp => {
-                    may_spill = false;
+                    was_given_up = true;
                     continue;
                 }
             }
@@ -217,22 +235,23 @@ impl Build {
         Err(WorkerError::LockTimeout)
     }
 
-    /// Writes a run whose rows were read after the watch began.
+    /// Writes a run in chunks. Its rows were read after the watch began.
     async fn write_run(
         &self,
         run: SortedRun,
+        is_long: bool,
         watch: &Watch,
         later: &mut BTreeSet<Bytes>,
     ) -> Result<RunEnd> {
         let is_given_up = &AtomicBool::new(false);
         let merge = |mut run: SortedRun| async move {
-            if run.is_spilled() && self.reads_again(watch) {
+            if is_long && self.reads_again(watch) {
                 is_given_up.store(true, Ordering::Relaxed);
                 return Ok(None);
             }
             let rows = if watch.has_seen_writers() { CHUNK_ROWS } else { UNLOCKED_CHUNK_ROWS };
             let (entries, rest) =
-                read(false, move || Ok((run.take(rows, CHUNK_BYTES)?, run))).await?;
+                read(false, move || Ok((run.take(rows, CHUNK_BYTES)?.entries(), run))).await?;
             Ok((!entries.is_empty()).then_some((entries, rest)))
         };
         let write = |entries| async move {
@@ -256,7 +275,6 @@ impl Build {
                 (unsynced, syncing) = (0, Some(common::tasks::spawn("index_sync", sync)));
             }
         }
-        self.core.refuse_removed(self.table, Timestamp::MAX)?;
         Ok(if is_given_up.load(Ordering::Relaxed) { RunEnd::GivenUp } else { RunEnd::Written })
     }
 
@@ -444,15 +462,7 @@ impl Build {
         else {
             return Ok(Ok(false));
         };
-        let range = ScanRange {
-            relation: self.maker.storage,
-            lo: &first.key,
-            hi: Some(&after(&last.key)),
-            reverse: false,
-        };
-        // Mostly nothing was ever written among these keys.
-        let may_meet_others =
-            self.core.engine.view(shard).has_changed(range, Timestamp::MIN, TransactionId(0))?;
+        let may_meet_others = self.has_entries(shard, &first.key, &after(&last.key))?;
         let mut is_new = Vec::with_capacity(entries.len());
         for (at, (_, entry)) in entries.iter().enumerate() {
             let existing = match entries[..at].last().filter(|(_, before)| before.key == entry.key)
@@ -468,17 +478,24 @@ impl Build {
             if let Some(existing) = existing.map(|value| table_key(&value)).transpose()?
                 && existing != stored_key(&entry.value)?
             {
-                return Ok(Err(WriteOutcome::Duplicate {
-                    at: (0, 0),
-                    constraint: Some(self.maker.oid),
-                    existing,
-                    is_contested: false,
-                }));
+                return Ok(Err(self.duplicate_of(existing)));
             }
         }
         let mut is_new = is_new.into_iter();
         entries.retain(|_| is_new.next() == Some(true));
         Ok(Ok(may_meet_others))
+    }
+
+    /// Whether any entry was written in `lo..hi`, which mostly none was.
+    fn has_entries(&self, shard: ShardId, lo: &[u8], hi: &[u8]) -> Result<bool> {
+        let range = ScanRange { relation: self.maker.storage, lo, hi: Some(hi), reverse: false };
+        Ok(self.core.engine.view(shard).has_changed(range, Timestamp::MIN, TransactionId(0))?)
+    }
+
+    /// The outcome of a build that has found another row with the entry of the `existing` one.
+    fn duplicate_of(&self, existing: Bytes) -> WriteOutcome {
+        let constraint = Some(self.maker.oid);
+        WriteOutcome::Duplicate { at: (0, 0), constraint, existing, is_contested: false }
     }
 
     async fn newest(

@@ -183,6 +183,8 @@ impl LogReader {
             Record::Write { .. }
             | Record::Metadata { .. }
             | Record::DropRange { .. }
+            | Record::FilePiece { .. }
+            | Record::Attach(_)
             | Record::Opaque(_) => {}
         }
         Ok(())

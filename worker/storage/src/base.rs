@@ -34,7 +34,7 @@ mod table_file;
 mod unwind;
 
 pub(crate) use files::BaseFiles;
-pub(crate) use leaves::{LeafRead, Needs};
+pub(crate) use leaves::{LeafRead, Needs, read_leaf};
 pub(crate) use loader::Loader;
 pub(crate) use manifest::{Edit, Manifest};
 pub(crate) use store::{Metadata, Store};
@@ -52,7 +52,7 @@ pub(crate) struct BaseState {
     pub(crate) newest: Timestamp,
     /// Versions that only snapshots below this see may have been removed.
     pub(crate) oldest: Timestamp,
-    /// Bytes of the small table files that were removed since the store was last shrunk.
+    /// Bytes of small table files and metadata that were removed since the store was last shrunk.
     pub(crate) removed: u64,
 }
 

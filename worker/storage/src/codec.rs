@@ -25,8 +25,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use common::ids::{GroupId, LogPosition, RelationId, ShardId, Timestamp, TransactionId};
+use table_files::FileId;
 
-use crate::record::{Change, Frame, Record};
+use crate::record::{Attachment, Change, Frame, Record};
 
 const MAGIC: [u8; 4] = *b"PLG\x01";
 const COMPRESSED_MAGIC: [u8; 4] = *b"PLG\x02";
@@ -47,6 +48,8 @@ const METADATA: u8 = 5;
 const DROP_RANGE: u8 = 6;
 const UNDO: u8 = 7;
 const OPAQUE: u8 = 8;
+const FILE_PIECE: u8 = 9;
+const ATTACH: u8 = 10;
 
 /// Ties frames to their data directory: the CRC of a frame at or after `from` starts from `key`, so
 /// that a segment of another directory has no valid frame. Frames before `from` were written in
@@ -154,6 +157,8 @@ pub fn body_bound(frame: &Frame) -> usize {
         Record::Opaque(bytes) => bytes.len(),
         Record::Metadata { key, value } => key.len() + value.as_ref().map_or(0, Bytes::len),
         Record::DropRange { lo, hi, .. } => lo.len() + hi.as_ref().map_or(0, Bytes::len),
+        Record::FilePiece { bytes, .. } => size_of::<FileId>() + bytes.len(),
+        Record::Attach(Attachment { lo, hi, .. }) => size_of::<FileId>() + lo.len() + hi.len(),
     };
     frame.iter().map(|(_, one)| 7 * NUMBER + record(one)).sum()
 }
@@ -270,7 +275,25 @@ fn encode_record(record: &Record, out: &mut Vec<u8>) {
             put_bytes(out, lo);
             put_option(out, hi.as_ref(), |out, hi| put_bytes(out, hi));
         }
+        Record::FilePiece { relation, file, offset, bytes } => {
+            put_file(out, FILE_PIECE, *relation, *file);
+            put_u64(out, *offset);
+            put_bytes(out, bytes);
+        }
+        Record::Attach(Attachment { relation, file, bytes, lo, hi, newest }) => {
+            put_file(out, ATTACH, *relation, *file);
+            put_u64(out, *bytes);
+            put_bytes(out, lo);
+            put_bytes(out, hi);
+            put_u64(out, newest.0);
+        }
     }
+}
+
+fn put_file(out: &mut Vec<u8>, kind: u8, relation: RelationId, file: FileId) {
+    out.push(kind);
+    put_u64(out, u64::from(relation.0));
+    put_bytes(out, &file.0.to_be_bytes());
 }
 
 fn put_changes(out: &mut Vec<u8>, changes: &[Change]) {
@@ -418,8 +441,26 @@ fn decode_record(reader: &mut Reader<'_>) -> Option<Record> {
             lo: reader.bytes()?,
             hi: reader.option(Reader::bytes)?,
         },
+        FILE_PIECE => Record::FilePiece {
+            relation: RelationId(reader.u32()?),
+            file: decode_file_id(reader)?,
+            offset: reader.u64()?,
+            bytes: reader.bytes()?,
+        },
+        ATTACH => Record::Attach(Attachment {
+            relation: RelationId(reader.u32()?),
+            file: decode_file_id(reader)?,
+            bytes: reader.u64()?,
+            lo: reader.bytes()?,
+            hi: reader.bytes()?,
+            newest: Timestamp(reader.u64()?),
+        }),
         _ => return None,
     })
+}
+
+fn decode_file_id(reader: &mut Reader<'_>) -> Option<FileId> {
+    Some(FileId(u128::from_be_bytes(reader.bytes()?[..].try_into().ok()?)))
 }
 
 fn decode_changes(reader: &mut Reader<'_>) -> Option<Vec<Change>> {
@@ -465,6 +506,7 @@ mod tests {
     fn record() -> impl Strategy<Value = Record> {
         let id = || any::<u64>().prop_map(TransactionId);
         let time = || any::<u64>().prop_map(Timestamp);
+        let file = || (any::<u32>().prop_map(RelationId), any::<u128>().prop_map(FileId));
         prop_oneof![
             (time(), changes()).prop_map(|(at, changes)| Record::Write { at, changes }),
             (id(), time(), changes()).prop_map(|(transaction, at, changes)| Record::Provisional {
@@ -489,6 +531,14 @@ mod tests {
                 .prop_map(|(key, value)| Record::Metadata { key, value }),
             (any::<u32>(), bytes(), proptest::option::of(bytes())).prop_map(
                 |(relation, lo, hi)| Record::DropRange { relation: RelationId(relation), lo, hi }
+            ),
+            (file(), any::<u64>(), bytes()).prop_map(|((relation, file), offset, bytes)| {
+                Record::FilePiece { relation, file, offset, bytes }
+            }),
+            (file(), any::<u64>(), bytes(), bytes(), time()).prop_map(
+                |((relation, file), bytes, lo, hi, newest)| {
+                    Record::Attach(Attachment { relation, file, bytes, lo, hi, newest })
+                }
             ),
         ]
     }

@@ -12,10 +12,10 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 
 use common::ids::{RelationId, Timestamp};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::record::Change;
-use crate::version::successor;
+use crate::version::KeyBuffer;
 
 /// With more ranges than this, those of the relation that has the most are forgotten.
 const RANGES_MAX: usize = 4_096;
@@ -65,15 +65,27 @@ pub(crate) struct Watch<'a> {
 impl DeadRanges {
     /// Called after the changes are in the memtable.
     pub(crate) fn written(&self, changes: &[Change]) {
+        let Some(mut state) = self.lock_if_used() else { return };
+        let mut end = KeyBuffer::new();
+        for Change { relation, key, .. } in changes {
+            end.clear();
+            end.extend_from_slice(key);
+            end.push(0);
+            state.written(*relation, key, &end);
+        }
+    }
+
+    /// The same for versions anywhere in `lo..hi`.
+    pub(crate) fn range_written(&self, relation: RelationId, lo: &[u8], hi: &[u8]) {
+        if let Some(mut state) = self.lock_if_used() {
+            state.written(relation, lo, hi);
+        }
+    }
+
+    fn lock_if_used(&self) -> Option<MutexGuard<'_, State>> {
         // With the fence in `watch`: either this sees the watch, or its scan sees the changes.
         fence(Ordering::SeqCst);
-        if !self.is_used.load(Ordering::Relaxed) {
-            return;
-        }
-        let mut state = self.state.lock();
-        for change in changes {
-            state.written(change.relation, &change.key);
-        }
+        self.is_used.load(Ordering::Relaxed).then(|| self.state.lock())
     }
 
     /// For a scan that goes on at `start`, in either direction, with streams that it opens later.
@@ -129,20 +141,18 @@ impl Drop for Watch<'_> {
 }
 
 impl State {
-    fn written(&mut self, relation: RelationId, key: &[u8]) {
+    fn written(&mut self, relation: RelationId, lo: &[u8], hi: &[u8]) {
         for unwritten in self.watched.values_mut().filter(|other| other.relation == relation) {
-            if *key < *unwritten.lo || unwritten.hi.as_deref().is_some_and(|hi| hi <= key) {
+            if *hi <= *unwritten.lo || unwritten.hi.as_deref().is_some_and(|end| end <= lo) {
                 continue;
             }
-            if *key < *unwritten.start {
-                unwritten.lo = successor(key);
+            if *lo < *unwritten.start {
+                unwritten.lo = hi.to_vec();
             } else {
-                unwritten.hi = Some(key.to_vec());
+                unwritten.hi = Some(lo.to_vec());
             }
         }
-        if self.ranges.contains_key(&relation) {
-            self.remove(relation, key, &successor(key));
-        }
+        self.remove(relation, lo, hi);
     }
 
     /// Takes `lo..hi` out of all ranges.

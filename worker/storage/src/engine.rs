@@ -28,7 +28,7 @@ use crate::codec;
 use crate::disk::{DirectoryLock, Disk};
 use crate::error::StorageError;
 use crate::log::{LogFiles, LogWriter};
-use crate::memtable::{Dropped, SortedFrame};
+use crate::memtable::Dropped;
 use crate::record::{Frame, Record, TransactionState};
 use crate::space::{Demand, Space};
 use crate::sync_marker::SyncMarker;
@@ -100,6 +100,28 @@ pub(crate) struct Shard {
     pub(crate) metadata: RwLock<BTreeMap<Bytes, Bytes>>,
 }
 
+impl Shard {
+    /// Sets or removes a value of the metadata. Returns by how much the memtable grew, at most.
+    pub(crate) fn set_metadata(&self, key: &[u8], value: Option<&[u8]>) -> usize {
+        // The originals may be slices of a large frame.
+        let (key, value) = (Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice));
+        match &value {
+            Some(value) => self.metadata.write().insert(key.clone(), value.clone()),
+            None => self.metadata.write().remove(&key),
+        };
+        self.layers.load().active.metadata(key, value)
+    }
+
+    /// All metadata whose keys begin with `prefix`, in the order of the keys.
+    pub(crate) fn metadata_with_prefix(&self, prefix: &[u8]) -> Vec<(Bytes, Bytes)> {
+        let metadata = self.metadata.read();
+        let from = metadata.range(Bytes::copy_from_slice(prefix)..);
+        from.take_while(|(key, _)| key.starts_with(prefix))
+            .map(|(key, value)| (key.clone(), value.clone()))
+            .collect()
+    }
+}
+
 /// Everything that the engine and its thread share. Locks are taken in the order checkpointer,
 /// syncing, append, control.
 #[derive(Debug)]
@@ -154,7 +176,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// The shard of that id.
-    fn shard(&self, id: ShardId) -> Result<&Shard, StorageError> {
+    pub(crate) fn shard(&self, id: ShardId) -> Result<&Shard, StorageError> {
         self.shards.get(id.0 as usize).ok_or(StorageError::NoSuchShard {
             shard: id,
             shards: u32::try_from(self.shards.len()).unwrap_or(u32::MAX),
@@ -162,7 +184,7 @@ impl Shared {
     }
 
     /// Applies a record of the frame that ends at `end` to memory. `has` says that the shard's base
-    /// has its rows already, or that they are added otherwise.
+    /// has it already.
     pub(crate) fn apply(&self, shard: &Shard, record: &Record, end: LogPosition, has: bool) {
         self.transactions.apply(record, end);
         let newest = match record {
@@ -173,7 +195,11 @@ impl Shared {
             Record::Decide { transaction, outcome } => {
                 outcome.map_or(0, |at| at.0).max(transaction.0)
             }
-            Record::Metadata { .. } | Record::DropRange { .. } | Record::Opaque(_) => 0,
+            Record::Attach(attachment) => attachment.newest.0,
+            Record::Metadata { .. }
+            | Record::DropRange { .. }
+            | Record::FilePiece { .. }
+            | Record::Opaque(_) => 0,
         };
         self.last_timestamp.fetch_max(newest, Ordering::AcqRel);
         if has {
@@ -185,16 +211,11 @@ impl Shared {
             Record::Provisional { transaction, at, changes } => {
                 layers.active.write(*at, Some(*transaction), changes)
             }
-            Record::Metadata { key, value } => {
-                let mut metadata = shard.metadata.write();
-                match value {
-                    Some(value) => {
-                        metadata.insert(Bytes::copy_from_slice(key), Bytes::copy_from_slice(value))
-                    }
-                    None => metadata.remove(key),
-                };
-                layers.active.metadata(key, value.as_ref())
+            Record::Metadata { key, value } => shard.set_metadata(key, value.as_deref()),
+            Record::FilePiece { relation, file, offset, bytes } => {
+                shard.add_piece(*relation, *file, *offset, bytes)
             }
+            Record::Attach(attachment) => shard.attach(attachment, &self.bases.pages),
             Record::DropRange { relation, lo, hi } => {
                 let hi = hi.as_ref().map(|hi| Bytes::copy_from_slice(hi));
                 layers.active.drop_range(Dropped {
@@ -281,15 +302,14 @@ impl Engine {
             shared.bases.pace.note_commit();
         }
         shared.syncs.fetch_add(1, Ordering::Relaxed);
-        self.apply(writer, frames, &ends, None)
+        self.apply(writer, frames, &ends)
     }
 
     /// As [`Self::append`], but durable only with the next append: for provisional writes, which a
     /// crash may take.
     pub fn append_buffered(&self, frames: &[Frame]) -> Result<LogPosition, StorageError> {
         let demand = self.admit(frames)?;
-        let sorted = if let [only] = frames { SortedFrame::of(only) } else { None };
-        self.append_by(self.shared.append.lock(), (frames, sorted), demand, false)
+        self.append_by(self.shared.append.lock(), frames, demand, false)
     }
 
     /// As [`Self::append_buffered`] for frames that are short, if that does not have to wait:
@@ -305,19 +325,19 @@ impl Engine {
             return Ok(None);
         }
         let Some(writer) = shared.append.try_lock_for(SHORT_WAIT) else { return Ok(None) };
-        self.append_by(writer, (frames, None), demand, are_intents(frames)).map(Some)
+        self.append_by(writer, frames, demand, are_intents(frames)).map(Some)
     }
 
     fn append_by(
         &self,
         writer: MutexGuard<'_, LogWriter>,
-        (frames, sorted): (&[Frame], Option<SortedFrame<'_>>),
+        frames: &[Frame],
         demand: Demand,
         may_hold: bool,
     ) -> Result<LogPosition, StorageError> {
         let appended = self.usable(writer).and_then(|mut writer| {
             let ends = writer.write(frames, demand, may_hold)?;
-            self.apply(writer, frames, &ends, sorted)
+            self.apply(writer, frames, &ends)
         });
         self.shared.request_work(frames);
         appended
@@ -348,24 +368,18 @@ impl Engine {
         }
     }
 
-    /// Makes frames that are written visible; `sorted` has all their rows, if it is given. Returns
-    /// the position after the last.
+    /// Makes frames that are written visible. Returns the position after the last.
     fn apply(
         &self,
         writer: MutexGuard<'_, LogWriter>,
         frames: &[Frame],
         ends: &[LogPosition],
-        sorted: Option<SortedFrame<'_>>,
     ) -> Result<LogPosition, StorageError> {
         let shared = &*self.shared;
         for (frame, end) in frames.iter().zip(ends) {
             for (shard, record) in frame {
-                shared.apply(shared.shard(*shard)?, record, *end, sorted.is_some());
+                shared.apply(shared.shard(*shard)?, record, *end, false);
             }
-        }
-        if let Some(sorted) = sorted {
-            let layers = shared.shard(sorted.shard)?.layers.load();
-            shared.active_bytes.fetch_add(sorted.add_to(&layers.active), Ordering::AcqRel);
         }
         if let Some(observer) = self.observer.load().as_deref().and_then(Weak::upgrade) {
             frames.iter().flatten().for_each(|(_, record)| observer.applied(record));
@@ -446,12 +460,7 @@ impl Engine {
 
     /// All metadata of a shard whose keys begin with `prefix`, in the order of the keys.
     pub fn metadata_with_prefix(&self, shard: ShardId, prefix: &[u8]) -> Vec<(Bytes, Bytes)> {
-        let Some(shard) = self.shared.shards.get(shard.0 as usize) else { return Vec::new() };
-        let metadata = shard.metadata.read();
-        let from = metadata.range(Bytes::copy_from_slice(prefix)..);
-        from.take_while(|(key, _)| key.starts_with(prefix))
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect()
+        self.shared.shard(shard).map(|it| it.metadata_with_prefix(prefix)).unwrap_or_default()
     }
 
     /// What the log says about a transaction.

@@ -5,13 +5,20 @@
 //! commit timestamp; aborted ones go; undecided ones keep the tag. Only decisions in the flushed
 //! part of the log count. One commit then adds the runs, the metadata and the log position.
 //!
+//! The files that are attached to the memtable are stored as they are, below that run. Each gets a
+//! new id, so no name is used twice if a flush or a recovery is repeated.
+//!
 //! The memtable's drops are committed before, since they may make the room for its rows.
 
-use common::ids::{LogPosition, RelationId, Timestamp};
-use table_files::{Retention, Shape, Stamp, Version};
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::sync::Arc;
 
-use crate::base::{Base, Edit, RunWriter};
+use common::ids::{LogPosition, RelationId, Timestamp};
+use table_files::{KeySpan, Retention, Runs, Shape, Slice, Stamp, Version};
+
+use crate::base::{Base, Edit, RunWriter, TableFiles};
 use crate::error::StorageError;
+use crate::ingestion::unreadable;
 use crate::memtable::{Contents, Dropped, Memtable, RelationContents};
 use crate::space::{COMMIT_SPACE, Space};
 use crate::transactions::TransactionTable;
@@ -69,6 +76,12 @@ pub(crate) fn flush(
     edit.state.applied = rules.position;
     edit.state.oldest = edit.state.oldest.max(rules.oldest);
     let mut room = Room { space: rules.space, taken: 0, unwritten: 0 };
+    let attached = memtable.files();
+    for (relation, files) in &attached {
+        let stored = store_attached(&base.manifest.tables, files, &mut edit, &mut room)?;
+        let runs = base.manifest.runs_after(&edit, *relation);
+        edit.relations.insert(*relation, runs.with_newer(&stored));
+    }
     for own in contents.relations() {
         let writer = RunWriter::new(&base.manifest.tables, shape(own.relation()));
         let runs = base.manifest.runs_after(&edit, own.relation());
@@ -82,11 +95,39 @@ pub(crate) fn flush(
         }
     }
     room.take(0)?;
+    let slices = || {
+        let all = attached.iter();
+        all.flat_map(|(relation, files)| files.slices(KeySpan::ALL).map(move |it| (*relation, it)))
+    };
     base.commit(edit, |blocks| {
+        slices().for_each(|(relation, it)| blocks.touch_range(relation, &it.lo, Some(&it.hi)));
         for own in contents.relations() {
             blocks.touch(own.relation(), own.versions().map(|version| version.key));
         }
-    })
+    })?;
+    slices().for_each(|(relation, it)| base.resident.invalidate(relation, &it.lo, Some(&it.hi)));
+    Ok(())
+}
+
+/// Adds attached files to an edit. Returns the same runs with the stored files.
+fn store_attached(
+    tables: &TableFiles,
+    attached: &Runs,
+    edit: &mut Edit,
+    room: &mut Room<'_>,
+) -> Result<Runs, StorageError> {
+    let mut stored = BTreeMap::new();
+    for Slice { file, .. } in attached.slices(KeySpan::ALL) {
+        let Entry::Vacant(place) = stored.entry(file.id()) else { continue };
+        room.take(file.bytes())?;
+        let id = tables.files.next_file_id();
+        let new = tables.store(id, file.renamed(id).map_err(unreadable)?)?;
+        room.unwritten += new.unwritten_bytes();
+        edit.state.newest = edit.state.newest.max(file.summary().newest);
+        place.insert(Arc::clone(&new.file));
+        edit.files.push(new);
+    }
+    Runs::parse(&attached.encode().into(), |id| stored.get(&id).cloned()).map_err(unreadable)
 }
 
 fn write_run(

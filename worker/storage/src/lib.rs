@@ -54,6 +54,7 @@
 //! | [`record`], `codec`, `log` | log records, their encoding, and the segment files |
 //! | `memtable`, `tree`, `transactions`, `version` | versions and transaction states in memory; the format of a version |
 //! | `base`, `flush`, `shapes` | table files, their manifest in redb and their resident leaves; the flush of a memtable; what files know of a relation |
+//! | [`ingestion`] | whole table files that come through the log |
 //! | [`columns`], `column_cache` | rows as Arrow columns, and the bounded cache of them |
 //! | `directory`, `checkpoint_file`, `sync_marker` | the directory's identity and the files `FORMAT`, `CHECKPOINT` and `SYNCED` |
 //! | `snapshot` | a consistent copy of a running engine as a stream of chunks, and a new directory from one |
@@ -69,6 +70,7 @@ pub mod engine;
 pub mod error;
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod ingestion;
 pub mod record;
 pub mod view;
 
@@ -97,9 +99,10 @@ pub use engine::{
     Engine, EngineOptions, EngineStats, Observer, RecoveredTransaction, ScrubPosition,
 };
 pub use error::StorageError;
-pub use record::{Change, Frame, Record, TransactionState};
+pub use ingestion::{BuiltFile, FileBuilder, UnfinishedFile};
+pub use record::{Attachment, Change, Frame, Record, TransactionState};
 pub use snapshot::{Export, Import};
-pub use table_files::{ColumnBounds, KeyPart, KeyParts, Shape, Width};
+pub use table_files::{ColumnBounds, FileId, KeyPart, KeyParts, Shape, Width};
 pub use transactions::UndecidedPrepares;
 pub use view::{
     ColumnVisitor, History, Piece, Progress, ReadOutcome, SampledRow, Sampling, ScanEnd, ScanRange,

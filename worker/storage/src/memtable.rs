@@ -1,7 +1,6 @@
 //! The memtable: the versions written to a shard since its last checkpoint, in one
-//! [tree](crate::tree) for each relation. Its one writer holds the engine's append mutex.
-
-mod sorted_frame;
+//! [tree](crate::tree) for each relation, and the table files that were
+//! [ingested](crate::ingestion) since then. Its one writer holds the engine's append mutex.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,13 +9,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering as Atomic};
 use bytes::Bytes;
 use common::ids::{IdMap, RelationId, Timestamp, TransactionId};
 use parking_lot::{Mutex, RwLock};
-use table_files::KeySpan;
+use table_files::{File, KeySpan, Runs};
 
-pub(crate) use self::sorted_frame::SortedFrame;
 use crate::dead_ranges::DeadRanges;
 use crate::record::Change;
 use crate::tree::{Leaf, Position, Seek, Tree, Version};
-use crate::version::Content;
+use crate::version::{Content, successor};
 
 /// What a version takes beside its bytes: its slot, and its share of its leaf and of the room
 /// there.
@@ -56,12 +54,26 @@ pub(crate) type Hidden = Option<Arc<Vec<Dropped>>>;
 #[derive(Debug)]
 pub(crate) struct Changes {
     pub(crate) tree: Tree,
+    /// The attached files, which are in memory. They count as older than the tree.
+    pub(crate) files: Option<Arc<Runs>>,
     pub(crate) hidden: Hidden,
+}
+
+impl Changes {
+    /// The attached files, if one may have some of these keys.
+    #[inline]
+    pub(crate) fn files_with(&self, keys: KeySpan<'_>) -> Option<Arc<Runs>> {
+        self.files.as_ref().filter(|files| files.slices(keys).next().is_some()).cloned()
+    }
+
+    fn change_files(&mut self, change: impl FnOnce(&Runs) -> Runs) {
+        self.files = Some(Arc::new(change(&self.files.take().unwrap_or_default())));
+    }
 }
 
 impl Default for Changes {
     fn default() -> Self {
-        Self { tree: Tree::covering(), hidden: None }
+        Self { tree: Tree::covering(), files: None, hidden: None }
     }
 }
 
@@ -131,12 +143,20 @@ impl Memtable {
             drop(relations);
             common::simulation::preemption_point();
         }
-        self.note_written(at, changes);
+        self.dead_ranges.written(changes);
+        self.note_written(at);
         grown
     }
 
-    fn note_written(&self, at: Timestamp, changes: &[Change]) {
-        self.dead_ranges.written(changes);
+    /// Adds a file of committed versions.
+    pub(crate) fn attach(&self, relation: RelationId, file: &Arc<File>) {
+        let (summary, add) = (file.summary(), |files: &Runs| files.with_file(Arc::clone(file)));
+        self.relations.write().entry(relation).or_default().change_files(add);
+        self.dead_ranges.range_written(relation, &summary.first_key, &successor(&summary.last_key));
+        self.note_written(summary.newest);
+    }
+
+    fn note_written(&self, at: Timestamp) {
         self.newest.fetch_max(at.0, Atomic::AcqRel);
         self.touched.store(true, Atomic::Release);
     }
@@ -149,6 +169,9 @@ impl Memtable {
         let mut relations = self.relations.write();
         let changes = relations.entry(dropped.relation).or_default();
         let removed = changes.tree.remove_keys(&dropped.lo, dropped.hi.as_deref());
+        if changes.files.is_some() {
+            changes.change_files(|files| files.without(dropped.keys()));
+        }
         Arc::make_mut(changes.hidden.get_or_insert_default()).push(dropped);
         self.dropped_bytes.fetch_add(removed, Atomic::Relaxed);
         self.touched.store(true, Atomic::Release);
@@ -160,6 +183,10 @@ impl Memtable {
     pub(crate) fn absorb(&self, newer: &Self) {
         for dropped in newer.drops() {
             self.drop_range(dropped);
+        }
+        for (relation, added) in newer.files() {
+            let mut relations = self.relations.write();
+            relations.entry(relation).or_default().change_files(|files| files.with_newer(&added));
         }
         for (relation, version) in newer.contents().versions() {
             self.relations.write().entry(relation).or_default().tree.put(version);
@@ -174,12 +201,11 @@ impl Memtable {
 
     /// Remembers a metadata change for the checkpoint. Returns by how much the memory grew, at
     /// most.
-    pub(crate) fn metadata(&self, key: &Bytes, value: Option<&Bytes>) -> usize {
-        self.metadata
-            .lock()
-            .insert(Bytes::copy_from_slice(key), value.map(|value| Bytes::copy_from_slice(value)));
+    pub(crate) fn metadata(&self, key: Bytes, value: Option<Bytes>) -> usize {
+        let grown = ROW_OVERHEAD + key.len() + value.as_ref().map_or(0, Bytes::len);
+        self.metadata.lock().insert(key, value);
         self.touched.store(true, Atomic::Release);
-        ROW_OVERHEAD + key.len() + value.map_or(0, Bytes::len)
+        grown
     }
 
     pub(crate) fn metadata_changes(&self) -> Vec<(Bytes, Option<Bytes>)> {
@@ -204,6 +230,15 @@ impl Memtable {
             .flatten()
             .cloned()
             .collect()
+    }
+
+    /// The attached files of each relation that has any, in the order of the relations.
+    pub(crate) fn files(&self) -> Vec<(RelationId, Arc<Runs>)> {
+        let relations = self.relations.read();
+        let files = relations.iter().map(|(id, own)| Some((*id, own.files_with(KeySpan::ALL)?)));
+        let mut files: Vec<_> = files.flatten().collect();
+        files.sort_by_key(|(relation, _)| *relation);
+        files
     }
 
     /// Looks at a relation, if it was changed. The writer waits meanwhile.

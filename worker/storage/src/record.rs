@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use common::ids::{GroupId, RelationId, ShardId, Timestamp, TransactionId};
+use table_files::FileId;
 
 /// One row written: a new value, or its deletion.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,6 +42,26 @@ pub enum Record {
     DropRange { relation: RelationId, lo: Bytes, hi: Option<Bytes> },
     /// Bytes for those who read the log; they change no state.
     Opaque(Bytes),
+    /// The next bytes of a table file that is being [ingested](crate::ingestion). The first ones
+    /// discard any other unfinished file of the relation in the shard.
+    FilePiece { relation: RelationId, file: FileId, offset: u64, bytes: Bytes },
+    /// The versions of a file whose pieces have come are committed with this record, each at its
+    /// own timestamp. It does nothing unless the file [has arrived](crate::Engine::has_arrived).
+    Attach(Attachment),
+}
+
+/// A table file of committed versions, as [`Record::Attach`] names it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Attachment {
+    pub relation: RelationId,
+    pub file: FileId,
+    /// The file's length.
+    pub bytes: u64,
+    /// Its keys are in `lo..hi`.
+    pub lo: Bytes,
+    pub hi: Bytes,
+    /// None of its versions is newer.
+    pub newest: Timestamp,
 }
 
 /// What the log says about a transaction.

@@ -51,6 +51,7 @@ impl Demand {
                     Self::Deletions
                 }
             }
+            Record::FilePiece { .. } | Record::Attach(_) => Self::Rows,
             _ => Self::Control,
         };
         frames.iter().flatten().map(|(_, record)| of_record(record)).max().unwrap_or(Self::Control)

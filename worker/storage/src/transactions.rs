@@ -305,6 +305,8 @@ impl TransactionTable {
             Record::Write { .. }
             | Record::Metadata { .. }
             | Record::DropRange { .. }
+            | Record::FilePiece { .. }
+            | Record::Attach(_)
             | Record::Opaque(_) => {}
         }
     }

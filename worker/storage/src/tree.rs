@@ -271,36 +271,6 @@ impl Tree {
         fits.then(|| Arc::make_mut(leaf).versions.insert(count, version))
     }
 
-    /// Adds the contents of whole leaves, in order and none of them empty, to a covering tree.
-    /// Returns false and changes nothing unless they fit between two versions of one leaf.
-    pub(crate) fn splice(&mut self, mut parts: Vec<Sorted>) -> bool {
-        let Some((first, last)) = parts.first().zip(parts.last()) else { return true };
-        let (first, last) = (first.position(0), last.position(last.len() - 1));
-        let leaf = self.leaf(Seek::At(first)).expect("the tree covers its relation");
-        let Err(index) = leaf.versions.search(first) else { return false };
-        if leaf.versions.search(last) != Err(index) || !leaf.ends_after(last) {
-            return false;
-        }
-        self.appended = None;
-        let leaf = self.leaf_mut(first);
-        parts.extend(Some(leaf.versions.split_off(index)).filter(|rest| rest.len() > 0));
-        if index == 0 {
-            leaf.versions = parts.remove(0);
-        }
-        let before = std::iter::once(&leaf.versions).chain(&parts);
-        let fences: Vec<Fence> = before
-            .zip(&parts)
-            .map(|(left, right)| Fence::before(left.position(left.len() - 1), right.position(0)))
-            .collect();
-        let end = leaf.hi.take();
-        let end_of = |next: usize| fences.get(next).or(end.as_ref()).cloned();
-        leaf.hi = end_of(0);
-        for (at, versions) in parts.into_iter().enumerate() {
-            self.add_leaf(Arc::new(Leaf::new(versions, fences[at].clone(), end_of(at + 1))));
-        }
-        true
-    }
-
     /// Removes the keys in `lo..hi` from a covering tree. Returns the size of their versions.
     pub(crate) fn remove_keys(&mut self, lo: &[u8], hi: Option<&[u8]>) -> usize {
         let (mut next, mut bytes) = (Some(Position::of(lo).to_fence()), 0);
@@ -313,50 +283,5 @@ impl Tree {
             next = end.clone();
         }
         bytes
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use common::ids::Timestamp;
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn version(key: &[u8; 2]) -> Version<'_> {
-        Version { key, written: Timestamp(1), content: Content { tag: None, value: Some(key) } }
-    }
-
-    proptest! {
-        #[test]
-        fn spliced_leaves_read_as_single_versions_do(
-            writes in prop::collection::vec((0..3_000u16, 1..60u16, any::<bool>()), 1..40),
-        ) {
-            let (mut tree, mut model) = (Tree::covering(), BTreeSet::new());
-            for (first, count, splices) in writes {
-                let keys: Vec<_> = (first..first + count).map(u16::to_be_bytes).collect();
-                let part = |keys: &[[u8; 2]]| Sorted::of(&Vec::from_iter(keys.iter().map(version)));
-                if splices && tree.splice(keys.chunks(7).map(part).collect()) {
-                    prop_assert!(keys.iter().all(|key| !model.contains(key)));
-                } else {
-                    prop_assert!(!splices || !model.is_empty(), "an empty tree takes any leaves");
-                    keys.iter().for_each(|key| _ = tree.put(version(key)));
-                }
-                model.extend(keys);
-            }
-            let leaves = Vec::from_iter(tree.leaves_from(Seek::At(Position::of(&[]))));
-            let stored = leaves.iter().flat_map(|leaf| leaf.versions.iter());
-            prop_assert!(stored.eq(model.iter().map(version)));
-            for pair in leaves.windows(2) {
-                let end = pair[0].hi.as_ref().map(Fence::position);
-                prop_assert!(end == Some(pair[1].lo.position()));
-            }
-            for position in model.iter().map(|key| version(key).position()) {
-                let leaf = tree.leaf(Seek::At(position)).unwrap();
-                prop_assert!(leaf.versions.search(position).is_ok() && leaf.ends_after(position));
-            }
-        }
     }
 }

@@ -152,6 +152,28 @@ impl File {
         Ok(self.source.read(range)?)
     }
 
+    /// The same file under another id, in pieces that are to be stored one after the other. It
+    /// verifies every page.
+    pub fn renamed(&self, id: FileId) -> Result<Vec<Vec<u8>>> {
+        let mut bytes = Vec::from(self.source.read(0..self.bytes() - Footer::BYTES)?);
+        let mut reseal = |section, page| self.footer.reseal((section, page), id, &mut bytes);
+        let root = Root::parse(&self.page(Section::Root, self.footer.whole(Section::Root))?)?;
+        for group in 0..root.groups.count {
+            let place = root.groups.page(Section::Index, group);
+            let index = IndexPage::parse(&self.page(Section::Index, place.clone())?)?;
+            reseal(Section::Index, place)?;
+            reseal(Section::Filter, root.groups.page(Section::Filter, group))?;
+            for section in [Section::Narrow, Section::Wide] {
+                let pages = (0..index.count).map(|block| index.page(section, block));
+                pages.filter(|page| !page.is_empty()).try_for_each(|page| reseal(section, page))?;
+            }
+        }
+        for section in [Section::Root, Section::Summary] {
+            reseal(section, self.footer.whole(section))?;
+        }
+        Ok(vec![bytes, self.footer.renamed(id).encode()])
+    }
+
     /// Reads every page from the source, whatever the cache has, and checks its checksum.
     pub fn verify(&self) -> Result<()> {
         self.verify_from(0, &mut { u64::MAX }).map(drop)

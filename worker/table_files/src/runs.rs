@@ -11,6 +11,7 @@
 //! the newer run's count. Merges therefore combine only neighbouring runs.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -91,7 +92,7 @@ impl Slice {
 type Run = Arc<[Slice]>;
 
 /// The positions of the slices of a run that may have some of these keys.
-fn overlapping(run: &[Slice], keys: KeySpan<'_>) -> std::ops::Range<usize> {
+fn overlapping(run: &[Slice], keys: KeySpan<'_>) -> Range<usize> {
     let start = run.partition_point(|slice| *slice.hi <= *keys.lo);
     let end = run.partition_point(|slice| keys.hi.is_none_or(|hi| *slice.lo < *hi));
     start..end.max(start)
@@ -126,9 +127,26 @@ impl Runs {
     pub fn with_flush(&self, files: Vec<Arc<File>>) -> Self {
         let run: Run = files.into_iter().map(Slice::whole).collect();
         assert_disjoint(&run);
-        let runs = [run].into_iter().filter(|run| !run.is_empty()).chain(self.runs.iter().cloned());
-        let runs: Vec<Run> = runs.collect();
+        self.with_newer(&Self { runs: vec![run], ..Self::default() })
+    }
+
+    /// With the runs of another as fresh ones.
+    pub fn with_newer(&self, newer: &Self) -> Self {
+        let added = newer.runs.iter().filter(|run| !run.is_empty());
+        let runs: Vec<Run> = added.chain(&self.runs).cloned().collect();
         Self { fresh: self.fresh + runs.len() - self.runs.len(), runs, merges: self.merges }
+    }
+
+    /// With one more file, which joins the newest run if it overlaps none of its slices. This is
+    /// for runs that no merge has.
+    pub fn with_file(&self, file: Arc<File>) -> Self {
+        let slice = Slice::whole(Arc::clone(&file));
+        let place = self.runs.first().map(|newest| overlapping(newest, slice.span()));
+        let Some(place) = place.filter(Range::is_empty) else { return self.with_flush(vec![file]) };
+        let (mut joined, mut newest) = (self.clone(), self.runs[0].to_vec());
+        newest.insert(place.start, slice);
+        joined.runs[0] = newest.into();
+        joined
     }
 
     /// Without any version of these keys.

@@ -1,8 +1,8 @@
 //! Reads the rows of a build, several spans of keys at once, and sorts their entries into a run.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
+use batch::memory::{Sorter, batch_bytes};
 use bytes::Bytes;
 use common::ids::{Timestamp, TransactionId};
 use futures::future::try_join_all;
@@ -11,13 +11,16 @@ use storage::{ScanEnd, ScanRange};
 use super::Build;
 use super::sorted_run::{Collector, SortedRun};
 use crate::error::Result;
-use crate::index::entries::PARTITION_PREFIX;
 use crate::read::{after, first_key, middle, read};
 
-/// Spans that are read at once, each by a thread. A power of two.
-pub(super) const SPANS_MAX: usize = 4;
-/// Rows that are read in one step, whether they have entries or not.
-const SCANNED_ROWS: u64 = 1 << 22;
+/// At least so many spans of a build are read at once, each by a thread. A power of two.
+pub(super) const SPANS_MIN: usize = 4;
+/// One step reads so many rows, whether they have entries or not, or entries of the size of so many
+/// batches: an eighth of the statements' budget.
+const STEP_ROWS: u64 = 1 << 22;
+const STEP_BATCHES: usize = 32;
+/// A run ends at this size, so that those of all partitions stay below the limit of spill files.
+const RUN_BYTES_MAX: u64 = 8 << 30;
 
 /// The keys `lo..hi` of the table.
 #[derive(Clone)]
@@ -27,9 +30,13 @@ pub(super) struct Span {
 }
 
 /// The first rows of some spans.
+#[derive(Default)]
 pub(super) struct Scanned {
     pub(super) rows: u64,
-    pub(super) run: SortedRun,
+    /// The size of their entries.
+    pub(super) bytes: u64,
+    /// Whether they took more than one step.
+    pub(super) is_long: bool,
     /// Where the spans go on, and the transactions whose outcomes are needed there.
     pub(super) rest: Vec<Span>,
     pub(super) undecided: Vec<TransactionId>,
@@ -38,15 +45,15 @@ pub(super) struct Scanned {
 /// The first rows of one span.
 struct Part {
     rows: u64,
-    entries: Collector,
+    bytes: usize,
     rest: Option<Span>,
     end: ScanEnd,
 }
 
 impl Build {
     /// Divides the keys of the sources: between partitions, or else by their values. Blocks.
-    pub(super) fn spans(&self) -> Result<Vec<Span>> {
-        let groups = self.sources.chunks(self.sources.len().div_ceil(SPANS_MAX));
+    pub(super) fn divide(&self) -> Result<Vec<Span>> {
+        let groups = self.sources.chunks(self.sources.len().div_ceil(self.spans));
         let mut spans: Vec<_> = groups
             .map(|some| Span {
                 lo: some[0].range.lo.clone(),
@@ -55,7 +62,7 @@ impl Build {
             .collect();
         let [only] = &*self.sources else { return Ok(spans) };
         let view = self.core.engine.view(only.shard);
-        for _ in 0..SPANS_MAX.ilog2() {
+        for _ in 0..self.spans.ilog2() {
             for Span { mut lo, hi } in std::mem::take(&mut spans) {
                 let range =
                     ScanRange { relation: self.table, lo: &lo, hi: hi.as_deref(), reverse: false };
@@ -73,50 +80,55 @@ impl Build {
         Ok(spans)
     }
 
-    /// Reads until a run is full. A row that is inserted meanwhile has a writer that knows the
-    /// index. The run spills for as long as `may_spill` says so.
-    pub(super) async fn scan_all(
+    /// Reads a run: one step, and further ones for as long as `may_go_on` says so. A row that is
+    /// inserted meanwhile has a writer that knows the index.
+    pub(super) async fn scan_run(
         &self,
         spans: Vec<Span>,
-        may_spill: impl Fn() -> bool,
-    ) -> Result<Scanned> {
-        let run = SortedRun::new(if self.global.is_some() { 0 } else { PARTITION_PREFIX });
-        let mut scanned = Scanned { rows: 0, run, rest: spans, undecided: Vec::new() };
+        may_go_on: impl Fn() -> bool,
+    ) -> Result<(SortedRun, Scanned)> {
+        let sorter = Sorter::new("an index build");
+        let mut scanned = Scanned { rest: spans, ..Scanned::default() };
+        // The index may take as much disk space as the spill file, which the next step enlarges.
+        let has_room = |bytes: u64| {
+            let step = (STEP_BATCHES * batch_bytes()) as u64;
+            bytes < RUN_BYTES_MAX && bytes + 3 * step <= self.core.engine.spare_disk_bytes()
+        };
         loop {
-            self.scan_further(&mut scanned).await?;
-            if scanned.rest.is_empty() || !scanned.undecided.is_empty() || !may_spill() {
-                return Ok(scanned);
+            self.scan_step(&sorter, &mut scanned).await?;
+            let is_over = scanned.rest.is_empty() || !scanned.undecided.is_empty();
+            if is_over || !may_go_on() || !has_room(scanned.bytes) {
+                return Ok((read(false, move || SortedRun::new(sorter)).await?, scanned));
             }
-            let has_room;
-            let engine = Arc::clone(&self.core.engine);
-            let spill = move || Ok((scanned.run.spill(engine.spare_disk_bytes()), scanned));
-            (has_room, scanned) = read(false, spill).await?;
-            if !has_room {
-                return Ok(scanned);
-            }
+            scanned.is_long = true;
         }
     }
 
-    /// Reads until the run's memory is full.
-    async fn scan_further(&self, scanned: &mut Scanned) -> Result<()> {
-        let (count, mut collectors) = (scanned.rest.len(), Vec::new());
+    async fn scan_step(&self, sorter: &Sorter, scanned: &mut Scanned) -> Result<()> {
+        let count = scanned.rest.len();
+        let limits = (STEP_ROWS / count as u64, STEP_BATCHES * batch_bytes() / count);
         let scans = std::mem::take(&mut scanned.rest).into_iter().map(|span| {
-            let (build, entries) = (self.clone(), scanned.run.collector(count));
-            read(false, move || build.scan(span, entries, SCANNED_ROWS / count as u64))
+            let (build, entries) = (self.clone(), Collector::new(sorter));
+            read(false, move || build.scan(span, entries, limits))
         });
         for part in try_join_all(scans).await? {
             scanned.rows += part.rows;
-            collectors.push(part.entries);
+            scanned.bytes += part.bytes as u64;
             scanned.rest.extend(part.rest);
             if let ScanEnd::Undecided(transaction) = part.end {
                 scanned.undecided.push(transaction);
             }
         }
-        scanned.run.add(collectors).await
+        Ok(())
     }
 
-    /// Reads at most so many rows of a span, until the collector is full. Blocks.
-    fn scan(&self, span: Span, mut entries: Collector, rows_max: u64) -> Result<Part> {
+    /// Reads a span, up to so many rows or bytes of entries. Blocks.
+    fn scan(
+        &self,
+        span: Span,
+        mut entries: Collector,
+        (rows_max, bytes_max): (u64, usize),
+    ) -> Result<Part> {
         let (mut rows, mut next, mut end) = (0, Some(span.lo), ScanEnd::Done);
         while let Some(lo) = next.take_if(|_| end == ScanEnd::Done) {
             let (partition, mut last, mut made) = (self.source_of(&lo), None::<Vec<u8>>, Ok(()));
@@ -124,7 +136,7 @@ impl Build {
             let range =
                 ScanRange { relation: self.table, lo: &lo, hi: hi.as_deref(), reverse: false };
             let mut visit = |key: &[u8], version, row: &[u8]| {
-                if rows >= rows_max || !entries.has_room() {
+                if rows >= rows_max || entries.bytes >= bytes_max {
                     return ControlFlow::Break(());
                 }
                 made = entries.add_row(&self.maker, partition.id, (key, version, row));
@@ -142,6 +154,8 @@ impl Build {
                 }
             };
         }
-        Ok(Part { rows, entries, rest: next.map(|lo| Span { lo, hi: span.hi }), end })
+        let bytes = entries.bytes;
+        entries.finish()?;
+        Ok(Part { rows, bytes, rest: next.map(|lo| Span { lo, hi: span.hi }), end })
     }
 }

@@ -92,7 +92,7 @@ impl BaseFiles {
         self.file_bytes.load(Ordering::Relaxed).min(self.file_bytes_max)
     }
 
-    pub(super) fn next_file_id(&self) -> FileId {
+    pub(crate) fn next_file_id(&self) -> FileId {
         let (seed, count) = &self.file_ids;
         FileId(xxh3_128_with_seed(&count.fetch_add(1, Ordering::Relaxed).to_le_bytes(), *seed))
     }

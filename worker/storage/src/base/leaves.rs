@@ -4,7 +4,7 @@ use std::iter::Peekable;
 use std::sync::Arc;
 
 use common::ids::{RelationId, Timestamp};
-use table_files::{Access, Fate, KeySpan, Projection, Retention, Runs, Stamp};
+use table_files::{Access, Fate, FileError, KeySpan, Projection, Retention, Runs, Stamp};
 
 use super::BaseView;
 use super::resident::Vacancy;
@@ -179,64 +179,79 @@ impl BaseView {
         stays.then_some(Leaf { generation: self.generation, ..patched })
     }
 
-    /// A leaf for one reader, from one end of `lo..hi`.
+    /// [`read_leaf`] of a relation's files.
     pub(crate) fn read_leaf(
         &self,
         relation: RelationId,
-        (lo, hi): (Position<'_>, Option<Position<'_>>),
+        bounds: (Position<'_>, Option<Position<'_>>),
         read: LeafRead<'_>,
     ) -> Result<Leaf, StorageError> {
-        let mut versions = buffer(read.bytes);
-        let edge = self.read(relation, (lo, hi), read, &mut versions)?;
-        let (first, end) = if read.reverse { (edge, None) } else { (None, edge) };
-        Ok(Leaf::new(
-            versions,
-            first.unwrap_or_else(|| lo.to_fence()),
-            end.or_else(|| hi.map(Position::to_fence)),
-        ))
+        read_leaf(self.runs(relation), bounds, read).map_err(self.error())
     }
 
-    /// Adds versions of `lo..hi` at the end of `out`, or in reverse at its start. Returns where it
-    /// has stopped, unless it has read all.
+    /// [`read_versions`] of a relation's files.
     fn read(
         &self,
         relation: RelationId,
-        (lo, hi): (Position<'_>, Option<Position<'_>>),
-        LeafRead { reverse, bytes: bytes_max, access, needs }: LeafRead<'_>,
+        bounds: (Position<'_>, Option<Position<'_>>),
+        read: LeafRead<'_>,
         out: &mut Sorted,
     ) -> Result<Option<Fence>, StorageError> {
-        let Needs { runs, columns } = needs.copied().unwrap_or_default();
-        let Some(runs) =
-            runs.or_else(|| self.runs(relation)).filter(|_| hi.is_none_or(|hi| lo < hi))
-        else {
-            return Ok(None);
-        };
-        let after = hi.filter(|hi| hi.at != Timestamp::MAX).map(|hi| successor(hi.key));
-        let keys = KeySpan { lo: lo.key, hi: after.as_deref().or(hi.map(|hi| hi.key)) };
-        let cursor = match if reverse { hi } else { Some(lo) } {
-            Some(start) => runs.cursor_from(keys, reverse, access, (start.key, start.at)),
-            None => runs.cursor(keys, reverse, access),
-        };
-        let (mut cursor, before) = (cursor.map_err(self.error())?, out.len());
-        if let Some(columns) = columns {
-            cursor = cursor.projected(columns);
-        }
-        while cursor.step().map_err(self.error())? {
-            let position = Position { key: cursor.key(), at: cursor.stamp().written };
-            if if reverse { position < lo } else { hi.is_some_and(|hi| hi <= position) } {
-                break;
-            }
-            if out.len() > before && out.bytes() >= bytes_max {
-                return Ok(Some(match reverse {
-                    true => Fence::after(position, out.position(0)),
-                    false => Fence::before(out.position(out.len() - 1), position),
-                }));
-            }
-            let version = from_file(cursor.version().map_err(self.error())?);
-            out.insert(if reverse { 0 } else { out.len() }, version);
-        }
-        Ok(None)
+        read_versions(self.runs(relation), bounds, read, out).map_err(self.error())
     }
+}
+
+/// A leaf for one reader, from one end of `lo..hi`.
+pub(crate) fn read_leaf(
+    runs: Option<&Runs>,
+    (lo, hi): (Position<'_>, Option<Position<'_>>),
+    read: LeafRead<'_>,
+) -> Result<Leaf, FileError> {
+    let mut versions = buffer(read.bytes);
+    let edge = read_versions(runs, (lo, hi), read, &mut versions)?;
+    let (first, end) = if read.reverse { (edge, None) } else { (None, edge) };
+    Ok(Leaf::new(
+        versions,
+        first.unwrap_or_else(|| lo.to_fence()),
+        end.or_else(|| hi.map(Position::to_fence)),
+    ))
+}
+
+/// Adds versions of `lo..hi` at the end of `out`, or in reverse at its start. Returns where it has
+/// stopped, unless it has read all.
+fn read_versions(
+    all: Option<&Runs>,
+    (lo, hi): (Position<'_>, Option<Position<'_>>),
+    LeafRead { reverse, bytes: bytes_max, access, needs }: LeafRead<'_>,
+    out: &mut Sorted,
+) -> Result<Option<Fence>, FileError> {
+    let Needs { runs, columns } = needs.copied().unwrap_or_default();
+    let Some(runs) = runs.or(all).filter(|_| hi.is_none_or(|hi| lo < hi)) else { return Ok(None) };
+    let after = hi.filter(|hi| hi.at != Timestamp::MAX).map(|hi| successor(hi.key));
+    let keys = KeySpan { lo: lo.key, hi: after.as_deref().or(hi.map(|hi| hi.key)) };
+    let cursor = match if reverse { hi } else { Some(lo) } {
+        Some(start) => runs.cursor_from(keys, reverse, access, (start.key, start.at)),
+        None => runs.cursor(keys, reverse, access),
+    };
+    let (mut cursor, before) = (cursor?, out.len());
+    if let Some(columns) = columns {
+        cursor = cursor.projected(columns);
+    }
+    while cursor.step()? {
+        let position = Position { key: cursor.key(), at: cursor.stamp().written };
+        if if reverse { position < lo } else { hi.is_some_and(|hi| hi <= position) } {
+            break;
+        }
+        if out.len() > before && out.bytes() >= bytes_max {
+            return Ok(Some(match reverse {
+                true => Fence::after(position, out.position(0)),
+                false => Fence::before(out.position(out.len() - 1), position),
+            }));
+        }
+        let version = from_file(cursor.version()?);
+        out.insert(if reverse { 0 } else { out.len() }, version);
+    }
+    Ok(None)
 }
 
 fn from_file(table_files::Version { key, stamp, value }: table_files::Version<'_>) -> Version<'_> {

@@ -142,7 +142,7 @@ impl Manifest {
             edit.relations.insert(*relation, runs);
         }
         edit.files.iter_mut().for_each(NewFile::keep);
-        let written = self.tables.store.write(|transaction| self.write(&edit, transaction));
+        let written = self.tables.store.write(|transaction| Self::write(&mut edit, transaction));
         for new in edit.files.iter().filter(|new| new.contents.is_some()) {
             self.add_small(&new.file);
         }
@@ -163,7 +163,7 @@ impl Manifest {
         }
     }
 
-    fn write(&self, edit: &Edit, transaction: &WriteTransaction) -> Result<(), redb::Error> {
+    fn write(edit: &mut Edit, transaction: &WriteTransaction) -> Result<(), redb::Error> {
         let mut files = transaction.open_table(FILES)?;
         let mut pieces = transaction.open_table(PIECES)?;
         for NewFile { file, contents, .. } in &edit.files {
@@ -183,10 +183,11 @@ impl Manifest {
         }
         let mut metadata = transaction.open_table(METADATA)?;
         for (key, value) in &edit.metadata {
-            match value {
-                Some(value) => metadata.insert(&**key, &**value)?,
-                None => metadata.remove(&**key)?,
-            };
+            if let Some(value) = value {
+                metadata.insert(&**key, &**value)?;
+            } else if let Some(removed) = metadata.remove(&**key)? {
+                edit.state.removed += removed.value().len() as u64;
+            }
         }
         edit.state.write(transaction)
     }

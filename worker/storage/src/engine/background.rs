@@ -29,6 +29,9 @@ const LOG_BYTES_PER_CHECKPOINT: u64 = 192 << 20;
 /// free space, but not below [`LOG_BYTES_MIN`].
 const AVAILABLE_PART: u64 = 4;
 const LOG_BYTES_MIN: u64 = 1 << 20;
+/// An attached file of this size is flushed at once: only a base keeps the leaves that are read, and
+/// the checkpoint then meets few pieces of the next file.
+const FLUSHED_FILE_MIN: u64 = 32 << 10;
 /// How long the thread waits after a failure, and between looks at retired files.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long it waits after it has met damage, which does not go away; a drop ends the wait.
@@ -154,7 +157,9 @@ impl Shared {
         let has_dropped = records().any(|record| matches!(record, Record::DropRange { .. }));
         let has_shape = records()
             .any(|it| matches!(it, Record::Metadata { key, value: Some(_) } if shapes::relation_of(key).is_some()));
-        let wanted = self.wants_checkpoint();
+        let has_file = records()
+            .any(|it| matches!(it, Record::Attach(file) if file.bytes >= FLUSHED_FILE_MIN));
+        let wanted = has_file || self.wants_checkpoint();
         if wanted || has_dropped || has_shape || self.space.is_tight() {
             self.wake(|control| {
                 control.wanted |= wanted;

@@ -190,7 +190,8 @@ impl Shared {
         flush::flush(checkpointer.base(id), (memtable, &contents), shape, rules)?;
         let view = self.publish_base(checkpointer, id);
         contents.relations().for_each(|own| view.patch(own.relation(), own.versions()));
-        self.note_flushed(&view, contents.relations().map(|own| own.relation()));
+        let attached = memtable.files().into_iter().map(|(relation, _)| relation);
+        self.note_flushed(&view, contents.relations().map(|own| own.relation()).chain(attached));
         Ok(())
     }
 

@@ -29,7 +29,7 @@ impl Engine {
         let (demand, bytes) = self.weigh(frames)?;
         let demand = demand.min(Demand::Deletions);
         self.shared.wait_for_room(demand, bytes)?;
-        self.append_by(self.shared.append.lock(), (frames, None), demand, false)
+        self.append_by(self.shared.append.lock(), frames, demand, false)
             .inspect(|end| self.shared.files.set_committed(*end))
     }
 
@@ -45,7 +45,7 @@ impl Engine {
             return Ok(None);
         }
         let Some(writer) = self.shared.append.try_lock_for(SHORT_WAIT) else { return Ok(None) };
-        self.append_by(writer, (frames, None), demand, false)
+        self.append_by(writer, frames, demand, false)
             .inspect(|end| self.shared.files.set_committed(*end))
             .map(Some)
     }

@@ -5,11 +5,12 @@
 
 use bytes::Bytes;
 use common::ids::{RelationId, Timestamp};
-use table_files::{Runs, Stamp};
+use table_files::{FileError, Runs, Stamp};
 
 use super::{Layers, ReadOutcome, Reader, Visibility};
 use crate::base::BaseView;
 use crate::error::StorageError;
+use crate::ingestion::unreadable;
 use crate::tree::{Fence, Leaf, Position, Seek, Tree, Version};
 use crate::version::compare_keys;
 
@@ -74,15 +75,20 @@ pub(super) fn find(
         if is_hidden {
             break;
         }
+        let mut files = None;
         memtable.read(relation, |changes| {
             if found.as_ref().is_none_or(|found| found.written <= memtable.newest()) {
                 Found::keep_newer(&mut found, in_tree(&changes.tree, key, reader));
+                files.clone_from(&changes.files);
             }
             is_hidden = changes
                 .hidden
                 .as_ref()
                 .is_some_and(|drops| drops.iter().any(|dropped| dropped.covers(key)));
         });
+        if let Some(files) = files {
+            Found::keep_newer(&mut found, in_files(&files, key, reader).map_err(unreadable)?);
+        }
     }
     if let Some(base) = layers.base.as_ref().filter(|_| !is_hidden)
         && found.as_ref().is_none_or(|found| found.written <= base.state.newest)
@@ -134,25 +140,20 @@ fn in_base(
     match (resident, base.runs(relation)) {
         (Some(Some(found)), _) => Ok(found),
         (_, None) => Ok(None),
-        (Some(None), Some(runs)) => in_files(base, runs, key, reader),
+        (Some(None), Some(runs)) => in_files(runs, key, reader).map_err(base.error()),
         (None, Some(runs)) => {
             if !runs.may_have_key(key).map_err(base.error())? {
                 return Ok(None);
             }
             let leaf = base.load(relation, seek);
             let found = leaf.and_then(|leaf| in_leaf(&leaf, leaf.rank(seek)?, key, reader).ok());
-            found.map_or_else(|| in_files(base, runs, key, reader), Ok)
+            found.map_or_else(|| in_files(runs, key, reader).map_err(base.error()), Ok)
         }
     }
 }
 
 #[inline(never)]
-fn in_files(
-    base: &BaseView,
-    runs: &Runs,
-    key: &[u8],
-    reader: &mut Reader<'_>,
-) -> Result<Option<Found>, StorageError> {
+fn in_files(runs: &Runs, key: &[u8], reader: &mut Reader<'_>) -> Result<Option<Found>, FileError> {
     // A transaction may be decided at any moment, so each version is judged only once.
     let (from, mut deciding) = (reader.from, Visibility::Skip);
     let counts = |Stamp { written, tag }| match reader.judge(written, tag) {
@@ -164,7 +165,5 @@ fn in_files(
     };
     let found =
         runs.find(key, from, counts, |it| (it.stamp.written, it.value.map(Bytes::copy_from_slice)));
-    Ok(found
-        .map_err(base.error())?
-        .and_then(|(written, value)| Found::of(written, deciding, || value)))
+    Ok(found?.and_then(|(written, value)| Found::of(written, deciding, || value)))
 }

@@ -34,16 +34,21 @@ impl<'a> Merge<'a> {
         let mut merge =
             Self { range, streams: SmallVec::new(), drops: Vec::new(), key: KeyBuffer::new() };
         for memtable in layers.memtables().filter(|_| !range.is_empty()) {
-            let drops = merge.drops.len();
+            let (drops, mut files) = (merge.drops.len(), None);
             let first = memtable.read(range.relation, |changes| {
                 if let Some(hidden) = &changes.hidden {
                     merge.drops.extend_from_slice(hidden);
                 }
+                files = changes.files_with(range.keys());
                 let leaf = changes.tree.leaf(range.start())?;
                 first_in(&range, leaf, leaf.rank(range.start())?)
             });
             if let Some(first) = first.flatten() {
                 merge.add(Stream::open(Source::Memory(memtable), first, &range, drops)?);
+            }
+            if let Some(mut source) = files.map(Source::Attached) {
+                let first = source.find(&range, range.start())?;
+                merge.add(Stream::open(source, first, &range, drops)?);
             }
         }
         Ok(merge)

@@ -58,7 +58,8 @@ impl View {
                 let end = range.hi.map_or(leaf.versions.len(), rank);
                 leaf.versions.bytes_of(rank(range.lo).min(end)..end) as u64
             });
-            own.sum::<u64>()
+            let attached = changes.files.iter().flat_map(|it| it.stored_bytes(range.keys()));
+            own.chain(attached).sum::<u64>()
         };
         let bytes =
             self.layers.memtables().filter_map(|it| it.read(range.relation, in_memory)).sum();

@@ -4,11 +4,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use common::ids::Timestamp;
-use table_files::Access;
+use table_files::{Access, Runs};
 
 use super::ScanRange;
-use crate::base::{BaseView, LeafRead, Needs};
+use crate::base::{BaseView, LeafRead, Needs, read_leaf};
 use crate::error::StorageError;
+use crate::ingestion::unreadable;
 use crate::memtable::Memtable;
 use crate::tree::{Fence, LEAF_BYTES, Leaf, Position, Seek, Version};
 use crate::version::{KeyBuffer, compare_keys, successor};
@@ -23,7 +24,13 @@ const STEPS_MAX: usize = 4;
 
 pub(super) enum Source<'a> {
     Memory(&'a Memtable),
-    Base { view: &'a BaseView, misses: u32, needs: Option<&'a Needs<'a>> },
+    /// The files that are attached to a memtable.
+    Attached(Arc<Runs>),
+    Base {
+        view: &'a BaseView,
+        misses: u32,
+        needs: Option<&'a Needs<'a>>,
+    },
 }
 
 impl Source<'_> {
@@ -34,10 +41,18 @@ impl Source<'_> {
         seek: Seek<'_>,
     ) -> Result<(Arc<Leaf>, usize), StorageError> {
         let relation = range.relation;
+        let (bounds, reverse) = match seek {
+            Seek::At(from) => ((from, range.hi.map(Position::of)), false),
+            Seek::Before(to) => ((Position::of(range.lo), to), true),
+        };
         let leaf = match self {
             Self::Memory(memtable) => {
                 let leaf = memtable.read(relation, |changes| changes.tree.leaf(seek).cloned());
                 leaf.flatten().expect("a memtable keeps a relation, and its leaves cover it")
+            }
+            Self::Attached(files) => {
+                let read = LeafRead::short(reverse, LEAF_BYTES);
+                Arc::new(read_leaf(Some(files), bounds, read).map_err(unreadable)?)
             }
             Self::Base { view, misses, needs } => {
                 if let Some(found) =
@@ -49,10 +64,6 @@ impl Source<'_> {
                 let is_long = *misses >= LOADS_MAX;
                 let loaded = (!is_long && needs.is_none()).then(|| view.load(relation, seek));
                 *misses = misses.saturating_add(1);
-                let (bounds, reverse) = match seek {
-                    Seek::At(from) => ((from, range.hi.map(Position::of)), false),
-                    Seek::Before(to) => ((Position::of(range.lo), to), true),
-                };
                 let access = if is_long && !reverse { Access::Onward } else { Access::Random };
                 let read = LeafRead { reverse, bytes, access, needs: *needs };
                 match loaded.flatten() {
@@ -82,7 +93,9 @@ impl Source<'_> {
                 let read = LeafRead { needs: *needs, ..LeafRead::short(false, LEAF_BYTES) };
                 Ok((Arc::new(view.read_leaf(range.relation, rest, read)?), 0))
             }
-            Self::Base { .. } | Self::Memory(_) => self.find(range, Seek::At(fence)),
+            Self::Base { .. } | Self::Memory(_) | Self::Attached(_) => {
+                self.find(range, Seek::At(fence))
+            }
         }
     }
 }

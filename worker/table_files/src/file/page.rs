@@ -83,19 +83,12 @@ impl Sections {
 
     /// The file, in pieces.
     pub(super) fn finish(self) -> Vec<Vec<u8>> {
-        let mut footer = Vec::new();
         let mut end = 0;
-        for section in &self.bytes {
+        let ends = self.bytes.each_ref().map(|section| {
             end += section.len() as u64;
-            footer.put_u64_le(end);
-        }
-        footer.put_u128_le(self.id.0);
-        footer.put_u32_le(0);
-        footer.put_u32_le(FORMAT);
-        footer.put_u64_le(MAGIC);
-        let sum = checksum(self.id, SECTIONS as u8, end, &footer);
-        footer.put_u32_le(sum);
-        self.bytes.into_iter().chain([footer]).collect()
+            end
+        });
+        self.bytes.into_iter().chain([Footer { id: self.id, ends }.encode()]).collect()
     }
 }
 
@@ -137,6 +130,39 @@ impl Footer {
             return Err(FileError::Malformed("the sections do not fill the file"));
         }
         Ok(Self { id, ends })
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.describe(&mut out);
+        out.put_u128_le(self.id.0);
+        out.put_u32_le(0);
+        out.put_u32_le(FORMAT);
+        out.put_u64_le(MAGIC);
+        let sum = checksum(self.id, SECTIONS as u8, self.ends[SECTIONS - 1], &out);
+        out.put_u32_le(sum);
+        out
+    }
+
+    /// That of a file with the same pages and another id.
+    pub(super) fn renamed(&self, id: FileId) -> Self {
+        Self { id, ends: self.ends }
+    }
+
+    /// Verifies a page among the bytes of its `file`, and gives it the checksum for another id.
+    pub(super) fn reseal(
+        &self,
+        (section, page): (Section, Range<u64>),
+        id: FileId,
+        file: &mut [u8],
+    ) -> Result<()> {
+        let (offset, place) = (page.start, self.place(section, page)?);
+        let stored = &mut file[place.start as usize..place.end as usize];
+        let damage = FileError::Checksum { file: self.id, offset: place.start };
+        let contents = checked(self.id, section as u8, offset, stored).ok_or(damage)?;
+        let (length, sum) = (contents.len(), checksum(id, section as u8, offset, contents));
+        stored[length..].copy_from_slice(&sum.to_le_bytes());
+        Ok(())
     }
 
     /// Appends the ends of the sections, which with the id are all that it says.

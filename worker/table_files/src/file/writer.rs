@@ -92,9 +92,19 @@ impl FileWriter {
         }
     }
 
+    /// Whether the file has the size at which it ends.
+    pub fn is_full(&self) -> bool {
+        self.sections.total() >= self.options.file_bytes.max(1)
+    }
+
+    /// What the file has so far.
+    pub fn summary(&self) -> &FileSummary {
+        &self.summary
+    }
+
     /// Whether this key belongs into the next file. The versions of one key stay in one.
     pub fn is_full_before(&self, key: &[u8]) -> bool {
-        self.sections.total() >= self.options.file_bytes.max(1) && key != self.summary.last_key
+        self.is_full() && key != self.summary.last_key
     }
 
     /// Adds a version, which must come after all others.

@@ -52,6 +52,24 @@ fn a_page_counts_only_at_its_place_in_its_file() {
 }
 
 #[test]
+fn a_renamed_file_has_the_same_versions_and_hides_no_damage() {
+    let other = FileId(1);
+    for seed in 0..12 {
+        let (options, versions) = sample(&mut StdRng::seed_from_u64(seed), 25);
+        let whole = write(&options, &versions).to_vec();
+        let rename = |bytes| open(ID, bytes)?.renamed(other).map(|pieces| pieces.concat());
+        let renamed = open(other, rename(whole.clone()).unwrap()).unwrap();
+        renamed.verify().unwrap();
+        assert!(read(&runs_of(&renamed), KeySpan::ALL, false, Access::Random).unwrap() == versions);
+        for offset in 0..whole.len() {
+            let mut flipped = whole.clone();
+            flipped[offset] ^= 1;
+            assert!(rename(flipped).is_err(), "seed {seed}, byte {offset}");
+        }
+    }
+}
+
+#[test]
 fn the_fuzzers_find_nothing_in_random_input() {
     for seed in 0..1_500 {
         let random = &mut StdRng::seed_from_u64(seed);

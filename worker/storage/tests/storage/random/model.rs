@@ -13,8 +13,9 @@ use common::row::encode_row;
 use common::types::{Scalar, SqlType};
 use proptest::prelude::*;
 use storage::{
-    Change, ColumnBounds, Engine, Frame, KeyPart, KeyParts, Piece, Progress, ReadOutcome, Record,
-    RowColumn, RowLayout, ScanEnd, ScanRange, Shape, StorageError, TransactionState, Width,
+    Attachment, Change, ColumnBounds, Engine, FileBuilder, FileId, Frame, KeyPart, KeyParts, Piece,
+    Progress, ReadOutcome, Record, RowColumn, RowLayout, ScanEnd, ScanRange, Shape, StorageError,
+    TransactionState, Width,
 };
 
 use crate::partial_reads::compare_with_whole_reads;
@@ -67,6 +68,16 @@ pub(crate) struct Model {
     transactions: BTreeMap<u64, Transaction>,
     slots: [Option<u64>; SLOTS],
     metadata: BTreeMap<ShardId, u64>,
+    arriving: Option<ArrivingFile>,
+}
+
+/// A table file of which some pieces were sent.
+#[derive(Clone, Debug)]
+struct ArrivingFile {
+    shard: ShardId,
+    attachment: Attachment,
+    unsent: Frame,
+    versions: Vec<(RowKey, Version)>,
 }
 
 /// One step; numbers are taken modulo what there is.
@@ -81,6 +92,8 @@ pub(crate) enum Step {
     Metadata { shard: u32 },
     DropRange { shard: u32, relation: usize, lo: usize, hi: Option<usize> },
     Shape { shard: u32, relation: usize, is_right: bool },
+    BeginFile { shard: u32, relation: usize, rows: Vec<(u8, u8, bool)>, sent: usize },
+    EndFile,
     Oldest { back: u64 },
     Checkpoint,
     Compact,
@@ -107,6 +120,9 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(shard, relation, lo, hi)| Step::DropRange { shard, relation, lo, hi }),
         2 => (0..SHARDS, 0..RELATIONS.len(), prop::bool::weighted(0.8))
             .prop_map(|(shard, relation, is_right)| Step::Shape { shard, relation, is_right }),
+        3 => (0..SHARDS, 0..RELATIONS.len(), rows(), 1..600usize)
+            .prop_map(|(shard, relation, rows, sent)| Step::BeginFile { shard, relation, rows, sent }),
+        5 => Just(Step::EndFile),
         2 => (0u64..6).prop_map(|back| Step::Oldest { back }),
         4 => Just(Step::Checkpoint),
         1 => Just(Step::Compact),
@@ -213,12 +229,60 @@ impl Model {
                 let record = Record::shape(RELATIONS[*relation], Some(&shape(*is_right)));
                 Some((vec![(ShardId(*shard), record)], true))
             }
+            Step::BeginFile { shard, relation, rows, sent } => {
+                Some((self.begin_file(ShardId(*shard), RELATIONS[*relation], rows, *sent)?, false))
+            }
+            Step::EndFile => Some((self.end_file()?, true)),
             Step::Oldest { back } => {
                 self.oldest = self.oldest.max(self.clock.saturating_sub(*back));
                 None
             }
             Step::Checkpoint | Step::Compact | Step::Reopen => None,
         }
+    }
+
+    /// Builds a file with versions of the rows that nobody has locked, and sends so many bytes.
+    fn begin_file(
+        &mut self,
+        shard: ShardId,
+        relation: RelationId,
+        rows: &[(u8, u8, bool)],
+        sent: usize,
+    ) -> Option<Frame> {
+        let version = |(which, value, deleted): &(u8, u8, bool)| {
+            let (written, key) = (self.tick(), KEYS[usize::from(*which) % KEYS.len()]);
+            let value = (!deleted).then(|| row(written, *value));
+            ((shard, relation, key), Version { written, tag: None, value })
+        };
+        let mut versions: Vec<_> = rows.iter().map(version).collect();
+        versions.retain(|(position, _)| self.lock(*position).is_none());
+        versions.sort_by_key(|(position, it)| (*position, std::cmp::Reverse(it.written)));
+        let mut builder = FileBuilder::new(relation, FileId(self.clock.into()), shape(true), 560);
+        for ((_, _, key), version) in &versions {
+            builder.push(key, Timestamp(version.written), version.value.as_deref());
+        }
+        let mut file = builder.finish()?;
+        let (first, unsent) = (file.take_pieces(shard, sent), file.take_pieces(shard, usize::MAX));
+        self.arriving = Some(ArrivingFile { shard, attachment: file.attachment, unsent, versions });
+        Some(first)
+    }
+
+    /// Attaches the file. It is abandoned if a merge may have removed a deletion that hides one of
+    /// its versions.
+    fn end_file(&mut self) -> Option<Frame> {
+        let ArrivingFile { shard, attachment, mut unsent, versions } = self.arriving.take()?;
+        let is_deleted = |(position, own): &(RowKey, Version)| {
+            let mut others = self.rows.get(position).into_iter().flatten();
+            others.any(|other| other.written > own.written && other.value.is_none())
+        };
+        if versions.iter().any(is_deleted) {
+            return None;
+        }
+        for (position, version) in versions {
+            self.rows.entry(position).or_default().push(version);
+        }
+        unsent.push((shard, Record::Attach(attachment)));
+        Some(unsent)
     }
 
     fn write_provisional(&mut self, slot: usize, rows: &[(u8, u8, bool)]) -> Option<Frame> {
