@@ -366,6 +366,7 @@ impl TargetTable {
         let size = |value: &Datum| match value {
             Datum::Text(text) => text.len() + 3,
             Datum::Bytea(bytes) => bytes.len() + 3,
+            Datum::Uuid(_) | Datum::Interval(_) | Datum::Numeric(_) => 16,
             _ => 8,
         };
         let mut out = Vec::with_capacity(8 + stored.iter().map(size).sum::<usize>());

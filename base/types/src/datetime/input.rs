@@ -69,7 +69,7 @@ pub fn parse_timetz(text: &str, settings: &FormatSettings) -> Result<TimeTz, Val
 
 /// Reads a timestamp without time zone; a zone in the text is ignored.
 pub fn parse_timestamp(text: &str, settings: &FormatSettings) -> Result<i64, ValueError> {
-    if let Some(micros) = iso_timestamp(text) {
+    if let Some((micros, _)) = iso_timestamp(text) {
         return Ok(micros);
     }
     let fields = read_dated(text, settings).map_err(|error| error.with_text("timestamp", text))?;
@@ -78,9 +78,11 @@ pub fn parse_timestamp(text: &str, settings: &FormatSettings) -> Result<i64, Val
 
 /// Reads a timestamp with time zone; the default is the session's zone.
 pub fn parse_timestamptz(text: &str, settings: &FormatSettings) -> Result<i64, ValueError> {
-    if let Some(instant) =
-        iso_timestamp(text).and_then(|local| zone::to_utc(settings.time_zone, local))
-    {
+    let to_utc = |(local, offset): (i64, Option<i64>)| match offset {
+        Some(offset) => Some(local - offset),
+        None => zone::to_utc(settings.time_zone, local),
+    };
+    if let Some(instant) = iso_timestamp(text).and_then(to_utc) {
         return Ok(instant);
     }
     let fields = read_dated(text, settings)
@@ -186,13 +188,15 @@ fn digits(bytes: &[u8]) -> Option<i64> {
     bytes.iter().try_fold(0, |sum, b| b.is_ascii_digit().then(|| sum * 10 + i64::from(b - b'0')))
 }
 
-/// `YYYY-MM-DD[ HH:MM:SS[.ffffff]]`.
-fn iso_timestamp(text: &str) -> Option<i64> {
+/// `YYYY-MM-DD[ HH:MM:SS[.ffffff][offset]]`: the local time and the offset, in microseconds.
+fn iso_timestamp(text: &str) -> Option<(i64, Option<i64>)> {
     let (days, rest) = iso_date(text)?;
     if rest.is_empty() {
-        return Some(days * DAY);
+        return Some((days * DAY, None));
     }
-    let (time, fraction) = rest.as_bytes().split_first_chunk::<9>()?;
+    let (time, rest) = rest.as_bytes().split_first_chunk::<9>()?;
+    let (fraction, zone) =
+        rest.split_at(rest.iter().take_while(|b| matches!(b, b'.' | b'0'..=b'9')).count());
     if !matches!(time[0], b' ' | b'T') || time[3] != b':' || time[6] != b':' {
         return None;
     }
@@ -207,5 +211,41 @@ fn iso_timestamp(text: &str) -> Option<i64> {
         }
         _ => return None,
     };
-    Some(days * DAY + hour * HOUR + minute * MINUTE + second * SECOND + micros)
+    let offset = if zone.is_empty() { None } else { Some(iso_offset(zone)?) };
+    Some((days * DAY + hour * HOUR + minute * MINUTE + second * SECOND + micros, offset))
+}
+
+/// `Z`, `±HH` or `±HH:MM`, in microseconds east of Greenwich.
+fn iso_offset(zone: &[u8]) -> Option<i64> {
+    let (hours, minutes) = match zone {
+        [b'Z'] => return Some(0),
+        [b'+' | b'-', _, _] => (digits(&zone[1..])?, 0),
+        [b'+' | b'-', _, _, b':', _, _] => (digits(&zone[1..3])?, digits(&zone[4..])?),
+        _ => return None,
+    };
+    let sign = if zone[0] == b'-' { -1 } else { 1 };
+    (hours <= 15 && minutes <= 59).then_some(sign * (hours * HOUR + minutes * MINUTE))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shortcut_agrees_with_the_general_parser() {
+        let settings = FormatSettings::default();
+        let zones = "Z z +00 -00 +05:30 -09:45 +15:59 +16 -03:60 +0530 +5 +05:30:15 + ZZ -0a";
+        for date in ["0001-01-01 00:00:00", "2024-02-29T13:07:59", "9999-12-31 23:59:59"] {
+            for fraction in ["", ".", ".5", ".000123", ".1234567", ".1.2", "1"] {
+                for zone in zones.split(' ').chain([""]) {
+                    let text = format!("{date}{fraction}{zone}");
+                    for parse in [parse_timestamp, parse_timestamptz] {
+                        // The shortcut takes no leading space.
+                        let general = parse(&format!(" {text}"), &settings).ok();
+                        assert_eq!(parse(&text, &settings).ok(), general, "{text}");
+                    }
+                }
+            }
+        }
+    }
 }

@@ -5,12 +5,16 @@
 //! then their bytes, the last of two equal keys; numbers as numeric prints them; `", "` and `": "`
 //! between things. Text that this module wrote is read back faster by skipping the sort.
 
+mod canonical;
+
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use common::numeric::Numeric;
 use common::sqlstate::SqlState;
 use common::tasks::{interrupt, stack};
 
+use self::canonical::Canonical;
 use crate::datetime::moment::Moment;
 use crate::error::ValueError;
 use crate::size;
@@ -87,9 +91,9 @@ pub fn check_nesting(text: &str) -> Result<(), ValueError> {
 
 /// The canonical text of a jsonb.
 pub fn to_jsonb(text: &str) -> Result<String, ValueError> {
-    let mut out = String::with_capacity(text.len());
-    parse_jsonb(text)?.write(&mut out);
-    Ok(out)
+    let (mut reader, mut canonical) = (Reader::new(text, true), Canonical::new(text));
+    let copied = canonical.value(&mut reader, 0).and_then(|()| reader.expect_end());
+    copied.map(|()| canonical.finish()).map_err(|error| reader.located(error))
 }
 
 /// Reads a jsonb.
@@ -410,13 +414,8 @@ impl<'a> Reader<'a> {
             Some(b'"') => self.string().map(Json::String),
             Some(b'-' | b'0'..=b'9') => {
                 let text = self.number()?;
-                if self.keep_text {
-                    return Ok(Json::Number(text.to_owned()));
-                }
-                // An exponent makes many digits of few.
-                let digits = crate::numeric::input::parse_numeric(text)?.to_string();
-                interrupt::copying(digits.len());
-                Ok(Json::Number(digits))
+                let digits = if self.keep_text { text.into() } else { canonical_number(text)? };
+                Ok(Json::Number(digits.into_owned()))
             }
             Some(b'}' | b']' | b',' | b':') => Err(self.unexpected("Expected JSON value")),
             Some(_) => Ok(match self.word()? {
@@ -527,20 +526,37 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// A valid JSON number as a numeric prints it, which is how most are written.
+fn canonical_number(text: &str) -> Result<Cow<'_, str>, ValueError> {
+    /// No number of this length exceeds a limit of the type.
+    const SHORT_BYTES_MAX: usize = 1_000;
+    let has_exponent = text.bytes().any(|byte| byte.eq_ignore_ascii_case(&b'e'));
+    if text.len() <= SHORT_BYTES_MAX && !has_exponent && !text.starts_with("-0") {
+        return Ok(text.into());
+    }
+    // An exponent makes many digits of few.
+    let digits = crate::numeric::input::parse_numeric(text)?.to_string();
+    interrupt::copying(digits.len());
+    Ok(digits.into())
+}
+
 fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || byte >= 0x80
 }
 
 /// Sorts the members of an object and keeps the last of equal keys.
-pub(crate) fn canonicalize(members: &mut Vec<(String, Json)>) {
-    if members.windows(2).all(|pair| key_order(&pair[0].0, &pair[1].0).is_lt()) {
-        return;
+/// Returns whether that has changed anything.
+pub(crate) fn canonicalize<K: AsRef<str>, V>(members: &mut Vec<(K, V)>) -> bool {
+    let order = |a: &(K, V), b: &(K, V)| key_order(a.0.as_ref(), b.0.as_ref());
+    if members.is_sorted_by(|a, b| order(a, b).is_lt()) {
+        return false;
     }
     // Stable: of equal keys the last stays last.
-    members.sort_by(|a, b| key_order(&a.0, &b.0));
+    members.sort_by(order);
     members.reverse();
-    members.dedup_by(|later, earlier| later.0 == earlier.0);
+    members.dedup_by(|later, earlier| order(later, earlier).is_eq());
     members.reverse();
+    true
 }
 
 /// Appends a string in quotes, with escapes where JSON needs them.
