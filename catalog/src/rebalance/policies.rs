@@ -26,6 +26,12 @@ use crate::state::rebalancing::PlanChange;
 /// The storage parameter for the size at which a dynamic relation's partitions split.
 pub const SPLIT_SIZE: &str = "split_size";
 const SPLIT_BYTES_DEFAULT: u64 = 256 << 20;
+/// By default a large relation is divided into so many shares for each worker, or into one for each
+/// core if those are more. A scan reads a partition with one core, and a lookup by a local index
+/// visits them all.
+const SHARES_EACH: u64 = 4;
+/// A move holds back the horizon, and begins again after a failure, so no share is larger.
+const SHARE_BYTES_MAX: u64 = 48 << 30;
 /// The least value of [`SPLIT_SIZE`].
 pub const SPLIT_BYTES_MIN: u64 = 8 << 10;
 /// A partition splits at this many requests a second.
@@ -70,6 +76,28 @@ fn given_split_size(state: &CatalogState, relation: RelationId) -> Option<u64> {
         .rev()
         .find(|(name, _)| name == SPLIT_SIZE)
         .and_then(|(_, value)| parse_size(value))
+}
+
+/// The sizes at which the partitions of a dynamic relation change.
+#[derive(Debug, PartialEq)]
+struct SizeLimits {
+    split_above: u64,
+    /// For two neighbours together.
+    merge_below: u64,
+}
+
+impl SizeLimits {
+    /// Without a given size they grow with the relation, which has so many `bytes`.
+    fn new(given: Option<u64>, bytes: u64, (workers, cores): (usize, usize)) -> Self {
+        let count = SHARES_EACH.max(cores as u64) * workers.max(1) as u64;
+        let share = if given.is_some() { 0 } else { SHARE_BYTES_MAX.min(bytes / count) };
+        let size = given.unwrap_or(SPLIT_BYTES_DEFAULT);
+        Self {
+            // Halves are not quite equal, so partitions of one share must be well below the limit.
+            split_above: size.max(share + share / 3),
+            merge_below: (size / MERGE_PART).max(share / 2),
+        }
+    }
 }
 
 pub(super) fn policy(state: &CatalogState, relation: RelationId) -> PartitionPolicy {
@@ -253,7 +281,12 @@ impl Watcher<'_> {
         activity: &Activity,
     ) -> Result<Vec<Step>, Report> {
         let (map, mut steps) = (family.lead(), Vec::new());
-        let limit = given_split_size(state, map.relation).unwrap_or(SPLIT_BYTES_DEFAULT);
+        if sizes.is_partial {
+            return Ok(steps);
+        }
+        let bytes = (0..map.partitions.len()).map(|position| sizes.at(family, position)).sum();
+        let machines = (state.homes().len(), common::tasks::threads());
+        let limits = SizeLimits::new(given_split_size(state, map.relation), bytes, machines);
         // The horizon trails by ten seconds or more. A partition that is younger has not shown its
         // size and load yet.
         let horizon = self.service.unread_below();
@@ -270,11 +303,11 @@ impl Watcher<'_> {
                     && map.partitions[position].may_merge_with(&map.partitions[position + 1])
                     && pair.into_iter().all(is_settled)
                     && pair.iter().map(|position| sizes.at(family, *position)).sum::<u64>()
-                        < limit / MERGE_PART
+                        < limits.merge_below
                     && pair.iter().map(|position| activity.load(family, *position)).sum::<u64>()
                         < SPLIT_LOAD / MERGE_PART
             };
-            if sizes.at(family, position) > limit {
+            if sizes.at(family, position) > limits.split_above {
                 steps.extend(self.split(state, family, sizes, position).await?);
             } else if activity.load(family, position) >= SPLIT_LOAD && state.homes().len() > 1 {
                 let busiest = family
@@ -471,4 +504,53 @@ fn deal(
         steps.push(Step { action, bytes: sizes.at(family, position) });
     }
     steps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Splits and merges partitions of these sizes until the policy is content.
+    fn settle(sizes: &mut Vec<u64>, machines: (usize, usize)) {
+        let limits = SizeLimits::new(None, sizes.iter().sum(), machines);
+        for _ in 0..10_000 {
+            let is_small = |pair: &[u64]| pair[0] + pair[1] < limits.merge_below;
+            if let Some(at) = sizes.iter().position(|size| *size > limits.split_above) {
+                let left = sizes[at] / 100 * 47;
+                sizes[at] -= left;
+                sizes.insert(at, left);
+            } else if let Some(at) = sizes.windows(2).position(is_small) {
+                sizes[at] += sizes.remove(at + 1);
+            } else {
+                return;
+            }
+        }
+        panic!("the partitions do not come to rest: {sizes:?}");
+    }
+
+    #[test]
+    fn the_partitions_of_a_growing_table_stay_few() {
+        for (machines, counts) in [((1, 2), 3..=16), ((3, 2), 9..=48), ((1, 32), 24..=128)] {
+            let mut sizes = vec![16 << 30];
+            for _ in 0..1_000 {
+                settle(&mut sizes, machines);
+                assert!(counts.contains(&sizes.len()), "{machines:?}: {sizes:?}");
+                *sizes.last_mut().unwrap() += 128 << 20;
+            }
+        }
+    }
+
+    #[test]
+    fn no_partition_of_a_huge_table_exceeds_64_gb() {
+        let mut sizes = vec![10 << 40];
+        settle(&mut sizes, (1, 2));
+        assert!(sizes.iter().all(|size| (16 << 30..=64 << 30).contains(size)), "{sizes:?}");
+    }
+
+    #[test]
+    fn a_given_size_holds_for_any_table() {
+        let limits = |bytes| SizeLimits::new(Some(1 << 20), bytes, (1, 2));
+        assert_eq!(limits(1 << 40), limits(0));
+        assert_eq!(limits(1 << 40).split_above, 1 << 20);
+    }
 }

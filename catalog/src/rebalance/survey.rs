@@ -77,7 +77,11 @@ impl Family {
 
 /// The bytes of partitions.
 #[derive(Debug, Default)]
-pub(super) struct Sizes(HashMap<PartitionId, u64>);
+pub(super) struct Sizes {
+    bytes: HashMap<PartitionId, u64>,
+    /// Some are not counted yet, and have their compressed size.
+    pub(super) is_partial: bool,
+}
 
 impl Sizes {
     /// Of all partitions of these families. Fails unless all their groups answer.
@@ -104,16 +108,20 @@ impl Sizes {
                         // Until its first count has ended, a partition would seem empty.
                         let stored =
                             size.stored_bytes.filter(|_| size.is_counting && size.rows == 0);
-                        (id, stored.unwrap_or(size.bytes))
+                        (id, stored.unwrap_or(size.bytes), stored.is_some_and(|it| it > 0))
                     })
                     .collect::<Vec<_>>(),
             )
         });
-        Ok(Self(try_join_all(answers).await?.into_iter().flatten().collect()))
+        let all = try_join_all(answers).await?.concat();
+        Ok(Self {
+            is_partial: all.iter().any(|(.., is_compressed)| *is_compressed),
+            bytes: all.into_iter().map(|(id, bytes, _)| (id, bytes)).collect(),
+        })
     }
 
     pub(super) fn of(&self, partition: PartitionId) -> u64 {
-        self.0.get(&partition).copied().unwrap_or(0)
+        self.bytes.get(&partition).copied().unwrap_or(0)
     }
 
     /// Of a family's partitions at one position.
