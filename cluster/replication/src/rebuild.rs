@@ -56,18 +56,18 @@ impl Fetched {
         let source = Peer { address: source, ..Peer::default() };
         // A silent node must not hold up the attempt with the next one.
         links.send::<bool>(ANY_REPLICA.0, &source, &Message::MayLead, PROBE_WAIT).await?;
-        let (transfer, began) = (RunId::random().0 as u64, Instant::now());
+        let transfer = RunId::random().0 as u64;
         let receive = async {
-            let (mut incoming, mut received) = (None, 0);
+            let mut incoming = None;
             for number in 0.. {
-                let message = Message::Fetch { transfer, number, needed };
+                let (message, began) =
+                    (Message::Fetch { transfer, number, needed }, Instant::now());
                 let chunk: Option<Bytes> =
                     links.send(ANY_REPLICA.0, &source, &message, WRITE_WAIT).await?;
                 let Some(bytes) = chunk else { break };
-                received += bytes.len();
                 incoming =
                     Some(Incoming::add(incoming, store, damaged, transfer, number, bytes).await?);
-                pace(began, received).await;
+                pace(began).await;
             }
             store.open_copy(Incoming::finish(incoming, transfer).await?, memory_bytes).await
         };

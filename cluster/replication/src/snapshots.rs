@@ -2,8 +2,8 @@
 //! one.
 //!
 //! The snapshot is taken when it is sent, so it may be newer than Raft has asked for; the entries
-//! that the receiver then gets twice are ignored. A process sends one snapshot at a time, at
-//! [`BYTES_PER_SECOND`] at most.
+//! that the receiver then gets twice are ignored. A process sends one snapshot at a time, and
+//! makes a [pause](pace) after each chunk.
 //!
 //! Raft goes on from the snapshot that it has asked for, whichever is sent. The entries after that
 //! one may be purged during the wait for the turn. So an attempt that finds it outdated fails, and
@@ -26,8 +26,9 @@ use crate::network::{Link, Message};
 use crate::raft::{LogId, Types, Vote, blocking};
 use crate::store::{Store, Stored};
 
-/// What repair may take of disks and network.
-const BYTES_PER_SECOND: f64 = (64 << 20) as f64;
+/// A chunk is followed by a pause of this part of its duration, within a limit.
+const PAUSE_PART: u32 = 3;
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How long the receiver may take to answer whether it is there, to write a chunk, and to open the
 /// engine.
 pub(crate) const PROBE_WAIT: Duration = Duration::from_secs(2);
@@ -102,32 +103,31 @@ fn keep_turn(link: &Link, turn: OwnedMutexGuard<()>) {
 
 async fn transfer(link: &Link, vote: Vote) -> Result<SnapshotResponse<Types>, Report> {
     let engine = link.network.machine.require_engine()?;
-    let mut export = blocking(move || Export::begin(&engine)).await?;
+    let export = blocking(move || Export::begin(&engine)).await?;
     let meta = position(|key| export.metadata(key))?;
     if meta.last_log_id.is_none_or(|last| last.leader_id > vote.leader_id) {
         return Err(Report::internal("the leader has changed"));
     }
-    let (transfer, began, mut sent) = (RunId::random().0 as u64, Instant::now(), 0);
+    let read = |mut export: Export| blocking(move || export.next_chunk().map(|it| (export, it)));
+    let (transfer, (mut export, mut chunk)) = (RunId::random().0 as u64, read(export).await?);
     for number in 0.. {
-        let chunk;
-        (export, chunk) =
-            blocking(move || export.next_chunk().map(|chunk| (export, chunk))).await?;
         let Some(bytes) = chunk else { break };
         if link.network.links.retention.lock().is_outrun(link.to) {
             return Err(Report::internal("the group is written faster than its copy is sent"));
         }
-        sent += bytes.len();
         link.network.links.retention.lock().note_sent(link.to, bytes.len());
-        link.send::<()>(Message::Chunk { transfer, number, bytes }, WRITE_WAIT).await?;
-        pace(began, sent).await;
+        let began = Instant::now();
+        let send = link.send::<()>(Message::Chunk { transfer, number, bytes }, WRITE_WAIT);
+        ((), (export, chunk)) = futures::future::try_join(send, read(export)).await?;
+        pace(began).await;
     }
     link.send(Message::Install { transfer, vote, meta }, WRITE_WAIT).await
 }
 
-/// Waits until a transfer may have moved so many bytes.
-pub(crate) async fn pace(began: Instant, bytes: usize) {
-    tokio::time::sleep_until(began + Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND))
-        .await;
+/// Pauses after a chunk that `began` then. So a transfer leaves up to a quarter of the time to
+/// commits, whatever the speed of the disks and the network.
+pub(crate) async fn pace(began: Instant) {
+    tokio::time::sleep((began.elapsed() / PAUSE_PART).min(PAUSE_MAX)).await;
 }
 
 /// A snapshot that is being received.
