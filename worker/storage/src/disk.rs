@@ -25,7 +25,7 @@ const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 /// How many more reads may hand their thread off now. Each makes a further thread run statements,
 /// and a thread's heap takes some megabytes.
-static HANDOFFS: LazyLock<AtomicUsize> = LazyLock::new(|| AtomicUsize::new(2 * tasks::threads()));
+static HANDOFFS: LazyLock<AtomicUsize> = LazyLock::new(|| AtomicUsize::new(4 * tasks::threads()));
 /// Zeros are written in pieces of this size.
 const ZEROS_BYTES: u64 = 1 << 20;
 /// The unit in which the operating system counts a file's blocks.

@@ -13,8 +13,9 @@ use rustc_hash::FxBuildHasher;
 
 use crate::error::Result;
 
-/// The size of a usual page, from which the cache estimates how many it will have.
-const PAGE_BYTES: usize = 8 << 10;
+/// The cache remembers one evicted page for so many bytes of its size, and keeps such a page longer
+/// if it returns. With too few, the blocks of random reads keep filters and index pages out.
+const BYTES_PER_EVICTED_PAGE: usize = 4 << 10;
 /// What an entry takes beside its page.
 const ENTRY_BYTES: usize = 128;
 
@@ -51,7 +52,8 @@ impl std::fmt::Debug for PageCache {
 impl PageCache {
     pub fn new(bytes_max: usize) -> Arc<Self> {
         let pages = Cache::with(
-            (bytes_max / PAGE_BYTES).max(1),
+            // It remembers half as many as it is told to expect.
+            (2 * bytes_max / BYTES_PER_EVICTED_PAGE).max(1),
             bytes_max as u64,
             PageBytes,
             FxBuildHasher,

@@ -24,7 +24,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
 use bytes::Bytes;
 
@@ -54,6 +54,9 @@ pub use writer::{FileOptions, FileWriter};
 
 /// How far a reader that goes on has a section read ahead.
 const READ_AHEAD_BYTES: u64 = 1 << 20;
+/// After this many passes in a row, a filter is read for only one key in this many. Lookups of rows
+/// that exist then do not fill the cache with its pages.
+const USELESS_PASSES: u32 = 64;
 
 /// Where the bytes of a file are.
 pub trait Source: Send + Sync + Debug {
@@ -85,6 +88,8 @@ pub struct File {
     number: u64,
     /// Whether a merge has failed to read it. Later ones leave its run and the older ones alone.
     pub(crate) is_damaged: AtomicBool,
+    /// How many keys have passed its filter since one did not.
+    passes: AtomicU32,
 }
 
 impl File {
@@ -106,6 +111,7 @@ impl File {
             cache: Arc::clone(cache),
             number: cache.next_file(),
             is_damaged: AtomicBool::new(false),
+            passes: AtomicU32::new(0),
         }))
     }
 
@@ -131,6 +137,7 @@ impl File {
             cache: Arc::clone(cache),
             number: cache.next_file(),
             is_damaged: AtomicBool::new(false),
+            passes: AtomicU32::new(0),
         }))
     }
 
@@ -224,9 +231,16 @@ impl File {
         if group == root.groups.count {
             return Ok(false);
         }
+        let passes = self.passes.load(Relaxed);
         let page = root.groups.page(Section::Filter, group);
-        let filter = self.cached_bytes(Section::Filter, page, Access::Random)?;
-        Ok(filter::may_have(&filter, prefix))
+        let may_have = (passes > USELESS_PASSES && !passes.is_multiple_of(USELESS_PASSES))
+            || filter::may_have(&self.cached_bytes(Section::Filter, page, Access::Random)?, prefix);
+        // A count that another reader overwrites only changes when the filter is asked.
+        let next = if may_have { passes.wrapping_add(1) } else { 0 };
+        if next != passes {
+            self.passes.store(next, Relaxed);
+        }
+        Ok(may_have)
     }
 
     fn root(&self) -> Result<Arc<Root>> {

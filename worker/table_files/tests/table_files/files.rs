@@ -205,6 +205,26 @@ fn filters_spare_nearly_all_reads_for_what_is_missing() {
 }
 
 #[test]
+fn a_filter_is_left_unread_only_while_keys_are_found() {
+    let entries = index_entries(50_000);
+    // Nothing stays in a cache of this size.
+    let (file, source) = Counted::open(write(&index_options(KeyPart::Rest), &entries), 0);
+    let runs = runs_of(&file);
+    let bytes_of = |keys: &mut dyn Iterator<Item = Vec<u8>>| {
+        source.take();
+        let passed = keys.filter(|key| runs.may_have_key(key).unwrap()).count();
+        (passed, source.take())
+    };
+    let present = |count| entries.iter().step_by(7).take(count).map(|entry| entry.key.clone());
+    let (_, first) = bytes_of(&mut present(50));
+    bytes_of(&mut present(50));
+    let (passed, later) = bytes_of(&mut present(50));
+    assert!(passed == 50 && 3 * later < 2 * first, "{later} after {first}");
+    let (passed, _) = bytes_of(&mut present(1_000).map(|key| [&key[..], &[0]].concat()));
+    assert!(passed < 100, "{passed} of 1,000 missing keys");
+}
+
+#[test]
 fn a_large_value_is_not_read_with_its_neighbours() {
     let random = &mut StdRng::seed_from_u64(2);
     let mut row = |key: u8| {
