@@ -1,11 +1,12 @@
 //! The worker's background tasks. All of them end when the stop token is cancelled.
 //!
 //! [`start`] lists them all. [`horizon`] has the periodic exchanges with the catalog, and
-//! [`storage_cleanup`] removes the rows of dropped relations and writes the [`shapes`] of others.
-//! The other tasks are in the folders that they serve.
+//! [`storage_cleanup`] removes the rows of dropped relations and [`abandoned_files`], and writes
+//! the [`shapes`] of others. The other tasks are in the folders that they serve.
 
+mod abandoned_files;
 mod horizon;
-pub(crate) mod shapes;
+mod shapes;
 mod storage_cleanup;
 
 use std::collections::HashMap;

@@ -75,7 +75,7 @@ pub(crate) struct Core {
     pub(crate) marks: Marks,
     pub(crate) fence: Fence,
     pub(crate) copies: Copies,
-    /// Held from a look at the pieces of a [table file](crate::ingestion) until the record that
+    /// Held from a look at the pieces of a [table file](storage::ingestion) until the record that
     /// relies on it is applied, and while other pieces are written.
     pub(crate) file_pieces: Arc<tokio::sync::Mutex<()>>,
     pub(crate) activity: Activity,

@@ -17,8 +17,8 @@
 //! | `vector` | the graphs of vector indexes, and searches for the nearest rows |
 //! | `capture` | the group's part of the change stream |
 //! | `handover` | moves, splits and merges of partitions: copying and seals |
-//! | `ingestion` | whole table files in the log, for index builds and handovers |
 //! | `maintenance` | the sample of requests, and checks of indexes |
+//! | `shapes` | what table files know of a table or an index |
 //! | `sizes` | estimated rows and bytes of each partition |
 //! | `background` | periodic tasks |
 //! | `identity` | which worker of which cluster a data directory is; registration at the catalog |
@@ -38,10 +38,10 @@ mod error;
 mod handover;
 pub mod identity;
 mod index;
-mod ingestion;
 mod locks;
 mod maintenance;
 mod read;
+mod shapes;
 mod sizes;
 mod txn;
 mod vector;

@@ -8,7 +8,7 @@ use tests::partita::Partita;
 use super::{ENVIRONMENT, STATEMENT_LIMIT};
 
 const ROWS: &str =
-    "INSERT INTO t SELECT i, repeat(md5(i::text), 8) FROM generate_series(1, 60000) i";
+    "INSERT INTO t SELECT i, repeat(md5(i::text), 24) FROM generate_series(1, 60000) i";
 
 #[test]
 fn a_build_that_spills_is_complete_also_if_a_writer_comes_late() {

@@ -15,11 +15,11 @@ use rpc::beat::beat;
 use storage::{Engine, Frame, Record};
 use tokio_util::sync::CancellationToken;
 
+use super::abandoned_files::AbandonedFiles;
 use super::shapes::Shapes;
 use crate::commit::Job;
 use crate::core::Core;
 use crate::error::Result;
-use crate::ingestion::AbandonedFiles;
 use crate::read::read;
 
 /// Between looks.

@@ -18,8 +18,8 @@ use storage::{Attachment, Change, Engine, Frame, History, Record, ScanRange};
 use super::batch::{Batch, Span};
 use super::shipment::Shipment;
 use crate::error::Result;
-use crate::ingestion::file_shape;
 use crate::read::after;
+use crate::shapes::file_shape;
 
 /// Bytes of one import, but for the versions of its last key and those that waited for a file.
 pub(super) const BATCH_BYTES_MAX: usize = 4 << 20;
@@ -52,6 +52,9 @@ pub(crate) struct Copier {
     pub(crate) position: LogPosition,
     /// The transactions that used the sources when a seal was first asked for, and still do.
     pub(crate) awaited: Option<Vec<TransactionId>>,
+    /// No horizon passes this while the handover lasts. One that was announced while the handover
+    /// was being recorded may be above [`Handover::began`].
+    began: Timestamp,
     spans: Vec<Span>,
     tasks: VecDeque<Task>,
     /// That of the first scan among the tasks, or of one that has ended.
@@ -63,12 +66,13 @@ pub(crate) struct Copier {
 
 impl Copier {
     /// Everything before `position` is applied by the time that it first scans.
-    pub(crate) fn new(handover: Arc<Handover>, position: LogPosition) -> Self {
+    pub(crate) fn new(handover: Arc<Handover>, position: LogPosition, began: Timestamp) -> Self {
         let spans: Vec<Span> = handover.parts.iter().flat_map(Span::all_of).collect();
         let mut copier = Self {
             handover,
             position,
             awaited: None,
+            began,
             spans,
             tasks: VecDeque::new(),
             shipment: None,
@@ -188,7 +192,8 @@ impl Copier {
         value: Option<&Bytes>,
         batch: &mut Batch,
     ) -> Result<()> {
-        let awaited = self.shipment.as_mut().filter(|it| value.is_none() && it.covers(span, key));
+        let is_removable = value.is_none() && at <= self.began;
+        let awaited = self.shipment.as_mut().filter(|it| is_removable && it.covers(span, key));
         awaited.map_or(batch, |it| &mut it.deferred).add(&self.spans[span], key, at, value)
     }
 
@@ -312,20 +317,17 @@ impl Copier {
     }
 
     /// Adds the next part of the shipment, if that is closed. Returns the bytes that count.
-    ///
-    /// Once the deletions that wait for it keep the copy from following the log, it is closed and
-    /// sent at full speed.
     fn send(&mut self, batch: &mut Batch, bytes_max: usize) -> usize {
         let Some(shipment) = &mut self.shipment else { return 0 };
-        let is_urgent = shipment.deferred.bytes >= BATCH_BYTES_MAX / 2;
-        if is_urgent {
+        // It must end before the deletions that wait for it stop its scan.
+        if shipment.deferred.bytes >= BATCH_BYTES_MAX / 2 {
             shipment.close(&self.spans[shipment.span]);
         }
-        let sent = shipment.send(batch, if is_urgent { BATCH_BYTES_MAX } else { bytes_max });
+        let sent = shipment.send(batch, bytes_max);
         if let Some(shipment) = self.shipment.take_if(|shipment| shipment.is_sent()) {
             batch.append(shipment.deferred);
         }
-        sent.min(bytes_max)
+        sent
     }
 }
 

@@ -1,9 +1,10 @@
-//! Consecutive keys of a large span on their way to the target as [table files](crate::ingestion):
-//! one for each partition that gets some of them.
+//! Consecutive keys of a large span on their way to the target as table files: one for each
+//! partition that gets some of them. [`storage::ingestion`] says how those travel.
 //!
 //! The files are first filled by the scan, and then sent one after the other. Meanwhile the log may
-//! delete a key that they have. The target could remove that deletion before it gets what the
-//! deletion hides, so the deletions of these keys wait for the last file.
+//! delete a key that they have, and the target must not remove that deletion before it gets what
+//! the deletion hides. The horizon protects those that are newer than the beginning of the copy.
+//! Older ones, of transactions that were decided late, wait for the last file.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;

@@ -87,10 +87,11 @@ impl Core {
         let Some(handover) = state.handover(id).filter(|handover| handover.from == self.id) else {
             return Ok(HandoverReply::Lost);
         };
+        let now = self.catalog.timestamps(1).await?;
         let position = self.engine.log_end();
         self.copies.0.lock().entry(id).or_insert_with(|| {
             common::tasks::spawn("handover", tend(Arc::downgrade(self), id));
-            (position, Arc::new(Some(Copier::new(Arc::clone(handover), position)).into()))
+            (position, Arc::new(Some(Copier::new(Arc::clone(handover), position, now)).into()))
         });
         hold(self);
         Ok(HandoverReply::Done)

@@ -5,9 +5,9 @@
 //! in order, the table files of one run need no merge.
 //!
 //! While the table has had no writer since the run was read, its entries are written as they are:
-//! many of a local index as whole table files (`files`), and others in chunks of rows. A writer that
-//! comes waits for the record that commits one of these. After a writer, each row of a chunk is
-//! locked (and its entry, in a unique index) and read again, so the entry follows the newest
+//! many of a local index as whole table files (`files`), and others in chunks of rows. A writer
+//! that comes waits for the record that commits one of these. After a writer, each row of a chunk
+//! is locked (and its entry, in a unique index) and read again, so the entry follows the newest
 //! committed state. Locks are only tried: a row that another transaction has locked is taken later,
 //! so that a build never takes part in a deadlock. An entry gets its row's version, which makes the
 //! build idempotent.
@@ -45,10 +45,10 @@ use crate::commit::{Job, STAMP};
 use crate::core::{Core, OwnedPartition};
 use crate::error::{Result, WorkerError};
 use crate::index::entries::{Entry, EntryMaker, stored_key, table_key, with_pending_columns};
-use crate::ingestion::file_shape;
 use crate::locks::writers::{Watch, Writing};
 use crate::locks::{Held, LockKey};
 use crate::read::{after, read};
+use crate::shapes::file_shape;
 
 /// How long transactions from before the index may take to end.
 pub(crate) const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);

@@ -3,7 +3,7 @@
 //! The module `directory` lists its files. This folder has the code that works on the engine's
 //! shared state: `recovery` builds it at opening, `checkpoint` flushes the memtables, `reclaim`
 //! returns disk space, and `background` schedules those two. `merges` schedules each `merge_job`.
-//! `options` has the settings.
+//! `pieces` keeps the files that come through the log, and `options` has the settings.
 //!
 //! One mutex serialises the writing and applying of frames. Durable frames are synced between the
 //! two, without that mutex but under one of their own, so that provisional writes go on meanwhile.
@@ -42,6 +42,7 @@ mod damage;
 mod merge_job;
 mod merges;
 mod options;
+mod pieces;
 mod reclaim;
 mod recovery;
 mod shapes;
@@ -51,6 +52,7 @@ use checkpoint::Checkpointer;
 pub use damage::ScrubPosition;
 use merges::Merges;
 pub use options::EngineOptions;
+pub use pieces::UnfinishedFile;
 
 /// Memtables of less than this part of their limit are not flushed before their time.
 const WORTH_FLUSHING: usize = 8;
@@ -176,7 +178,7 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// The shard of that id.
-    pub(crate) fn shard(&self, id: ShardId) -> Result<&Shard, StorageError> {
+    fn shard(&self, id: ShardId) -> Result<&Shard, StorageError> {
         self.shards.get(id.0 as usize).ok_or(StorageError::NoSuchShard {
             shard: id,
             shards: u32::try_from(self.shards.len()).unwrap_or(u32::MAX),

@@ -76,6 +76,11 @@ pub(crate) fn flush(
     edit.state.applied = rules.position;
     edit.state.oldest = edit.state.oldest.max(rules.oldest);
     let mut room = Room { space: rules.space, taken: 0, unwritten: 0 };
+    // The metadata may have the pieces of a file.
+    let metadata =
+        edit.metadata.iter().flat_map(|(_, value)| value).map(|it| it.len() as u64).sum();
+    room.take(metadata)?;
+    room.unwritten += metadata;
     let attached = memtable.files();
     for (relation, files) in &attached {
         let stored = store_attached(&base.manifest.tables, files, &mut edit, &mut room)?;
@@ -153,7 +158,7 @@ fn write_run(
 struct Room<'a> {
     space: &'a Space,
     taken: u64,
-    /// The part of that which is in small files, and is written with the commit.
+    /// The part of that which is in small files or metadata, and is written with the commit.
     unwritten: u64,
 }
 

@@ -97,9 +97,10 @@ pub use codec::{body_bound, decode_body, encode_body};
 pub use columns::{RowColumn, RowColumns, RowLayout};
 pub use engine::{
     Engine, EngineOptions, EngineStats, Observer, RecoveredTransaction, ScrubPosition,
+    UnfinishedFile,
 };
 pub use error::StorageError;
-pub use ingestion::{BuiltFile, FileBuilder, UnfinishedFile};
+pub use ingestion::{BuiltFile, FileBuilder};
 pub use record::{Attachment, Change, Frame, Record, TransactionState};
 pub use snapshot::{Export, Import};
 pub use table_files::{ColumnBounds, FileId, KeyPart, KeyParts, Shape, Width};

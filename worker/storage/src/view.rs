@@ -1,8 +1,8 @@
 //! Reading a shard: one key in `get`, ranges in `scan`, and ranges as columns in `columns`.
 //!
 //! A shard's state is three layers: the active memtable, the one that a checkpoint is flushing (if
-//! any), and the base. A memtable has a tree, and at times attached files. `stream` reads the leaves
-//! of one of these, and `merge` joins them all.
+//! any), and the base. A memtable has a tree, and at times attached files. `stream` reads the
+//! leaves of one of these, and `merge` joins them all.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -211,13 +211,13 @@ async fn a_unique_index_is_not_built_over_duplicates() {
     }
     let index = cluster.index(&table, true, None).await;
     let built = cluster.worker(1).build_index(cluster.version(), index.oid).await.unwrap();
-    let duplicate = WriteOutcome::Duplicate {
+    let duplicate_of = |id| WriteOutcome::Duplicate {
         at: (0, 0),
         constraint: Some(index.oid),
-        existing: table.row_key(1),
+        existing: table.row_key(id),
         is_contested: false,
     };
-    assert_eq!(built, Err(duplicate));
+    assert!([1, 3].map(duplicate_of).map(Err).contains(&built), "{built:?}");
 }
 
 /// The values in batches of version, value and key. No version may be above `at`.

@@ -101,7 +101,7 @@ pub(super) async fn drop(
     Ok(())
 }
 
-/// The descendants of a table that have a column from there alone.
+/// The descendants of a table that lose a column with it.
 fn losing_heirs(session: &SessionState, table: Oid, name: &str) -> Vec<Oid> {
     let (mut waiting, mut heirs, mut left) = (vec![table], Vec::new(), BTreeMap::new());
     while let Some(parent) = waiting.pop() {

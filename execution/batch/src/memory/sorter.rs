@@ -113,15 +113,14 @@ impl Sorter {
     /// Ends the collecting.
     pub fn sorted(mut self) -> Result<Sorted, Report> {
         self.end_run()?;
-        let Self { purpose, store, buffer_memory, .. } = self;
+        let Self { purpose, store, buffer, order, buffer_memory } = self;
         let mut runs = std::mem::take(&mut store.lock().runs);
-        let mut bytes = RUN_BATCHES * batch_bytes();
-        let wanted = (runs.len() * BLOCK_BYTES).min(MERGE_BATCHES_MAX * batch_bytes());
-        let mut memory = Reservation::spillable(purpose);
-        match wanted > bytes && memory.grow(wanted).is_ok() {
-            true => bytes = wanted,
-            false => memory = buffer_memory,
-        }
+        drop((buffer, order, buffer_memory));
+        let memory = Reservation::spillable(purpose);
+        let [wide, narrow] = [MERGE_BATCHES_MAX, RUN_BATCHES].map(|count| count * batch_bytes());
+        let all = runs.len().saturating_sub(1) * BLOCK_BYTES;
+        let is_granted = |bytes: &usize| memory.grow(all.min(*bytes)).is_ok();
+        let bytes = [wide, narrow].into_iter().find(is_granted).unwrap_or(narrow);
         while runs.len() > 1 && runs.len() * BLOCK_BYTES > bytes {
             let merged = runs.drain(..bytes / BLOCK_BYTES);
             let (mut merge, mut run) = (Merge::new(merged, &store)?, RunWriter::default());

@@ -1,4 +1,4 @@
-//! Writes the sorted entries of a local index as whole [table files](crate::ingestion).
+//! Writes the sorted entries of a local index as whole [table files](storage::ingestion).
 //!
 //! One thread merges the next entries while another encodes the last. Pieces hold nobody up. A file
 //! is attached only while the table has had no writer since its rows were read.
@@ -36,7 +36,7 @@ impl Encoder {
     fn add(&mut self, batch: &Batch) -> Result<Option<Bytes>> {
         let mut last: Option<SortedEntry<'_>> = None;
         for entry in batch.iter() {
-            // A row may give one entry several times. Others with one key are in one batch.
+            // A row may give one entry several times. The first two of a key share a batch.
             match last.replace(entry) {
                 Some(before) if before.key != entry.key => {}
                 Some(before) if entry.is_unique && before.value != entry.value => {

@@ -101,7 +101,7 @@ impl Batch {
 pub(super) struct SortedRun {
     sorted: Sorted,
     /// The key and the value of an entry that has been read and not taken.
-    next: Option<(Bytes, Bytes)>,
+    next: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl SortedRun {
@@ -114,23 +114,24 @@ impl SortedRun {
     /// the key of the last. They keep none of the run's memory. Blocks.
     pub(super) fn take(&mut self, count_max: usize, bytes_max: usize) -> Result<Batch> {
         let (mut bytes, mut ends, mut last_key) = (Vec::new(), Vec::new(), 0..0);
-        // The closure returns whether the batch has ended, or else the entry that it has refused.
+        let (first, next) = (self.next.take(), &mut self.next);
+        // The closure returns whether the batch takes further entries.
         let mut offer = |key: &[u8], value: &[u8]| {
             let is_full = ends.len() >= count_max || bytes.len() >= bytes_max;
             if is_full && bytes[last_key.clone()] != *key {
-                return Err((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+                *next = Some((key.to_vec(), value.to_vec()));
+                return false;
             }
             last_key = bytes.len()..bytes.len() + key.len();
             bytes.extend_from_slice(key);
             bytes.extend_from_slice(value);
             ends.push((last_key.end, bytes.len()));
-            Ok(is_full)
+            !is_full
         };
-        let mut offered = self.next.take().map_or(Ok(false), |(key, value)| offer(&key, &value));
-        while offered == Ok(false) {
-            offered = self.sorted.lend_next(&mut offer)?.unwrap_or(Ok(true));
+        if let Some((key, value)) = first {
+            offer(&key, &value);
         }
-        self.next = offered.err();
+        while self.sorted.lend_next(&mut offer)? == Some(true) {}
         Ok(Batch { bytes: bytes.into(), ends })
     }
 }

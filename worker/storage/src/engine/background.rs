@@ -29,8 +29,8 @@ const LOG_BYTES_PER_CHECKPOINT: u64 = 192 << 20;
 /// free space, but not below [`LOG_BYTES_MIN`].
 const AVAILABLE_PART: u64 = 4;
 const LOG_BYTES_MIN: u64 = 1 << 20;
-/// An attached file of this size is flushed at once: only a base keeps the leaves that are read, and
-/// the checkpoint then meets few pieces of the next file.
+/// An attached file of this size is flushed at once: only a base keeps the leaves that are read,
+/// and the checkpoint then meets few pieces of the next file.
 const FLUSHED_FILE_MIN: u64 = 32 << 10;
 /// How long the thread waits after a failure, and between looks at retired files.
 const PAUSE: Duration = Duration::from_secs(1);
