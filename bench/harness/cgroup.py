@@ -4,11 +4,14 @@ import contextlib
 import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import TypeVar
 
 from harness.processes import Failure, wait_until
 
 ROOT = Path("/sys/fs/cgroup")
 PERIOD_MICROSECONDS = 100_000
+
+T = TypeVar("T")
 
 # The processes that start in such a block stay in its group.
 Entrance = Callable[[], contextlib.AbstractContextManager[None]]
@@ -52,6 +55,15 @@ def limited(name: str, megabytes: int) -> Iterator[Entrance]:
     limit = str(megabytes << 20)
     with _group("memory", name, {"memory.limit_in_bytes": limit}, {"memory.max": limit}) as group:
         yield lambda: _inside(group, os.getpid())
+
+
+@contextlib.contextmanager
+def started(entrance: Entrance, start: contextlib.AbstractContextManager[T]) -> Iterator[T]:
+    """Starts a server in a group, and leaves the group again."""
+    with contextlib.ExitStack() as stack:
+        with entrance():
+            server = stack.enter_context(start)
+        yield server
 
 
 @contextlib.contextmanager

@@ -80,8 +80,7 @@ class Bench:
             entrances = {}
             for number, start in enumerate(starts):
                 entrance = stack.enter_context(cgroup.limited(str(number), megabytes))
-                with entrance():
-                    entrances[stack.enter_context(start)] = entrance
+                entrances[stack.enter_context(cgroup.started(entrance, start))] = entrance
             yield entrances
 
     @contextlib.contextmanager

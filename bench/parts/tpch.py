@@ -102,9 +102,11 @@ def measure_restarts(bench: Bench, servers: list[Partita]) -> None:
             table.add(f"{name} as the first statement after a restart (ms)", *times)
 
 
-class DataFusion(Server):
-    def __init__(self, child: subprocess.Popen[str]) -> None:
-        super().__init__("DataFusion")
+class Library(Server):
+    """A program that takes a line with a statement, and answers a line with its seconds."""
+
+    def __init__(self, name: str, child: subprocess.Popen[str]) -> None:
+        super().__init__(name)
         self._child = child
 
     def pids(self) -> list[int]:
@@ -115,22 +117,21 @@ class DataFusion(Server):
         with contextlib.suppress(BrokenPipeError):
             print(" ".join(script.split()), file=self._child.stdin, flush=True)
         if not (seconds := self._child.stdout.readline()):
-            raise Failure("DataFusion has exited")
+            raise Failure(f"{self.name} has exited")
         return Work(count, float(seconds))
 
 
 @contextlib.contextmanager
-def start_datafusion(lineitem: Path) -> Iterator[DataFusion]:
-    python = python_programs(DATAFUSION) / "python"
+def start_library(name: str, *command: str | Path) -> Iterator[Library]:
     with subprocess.Popen(
-        [python, WORKLOADS / "datafusion_queries.py", lineitem],
+        command,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
         start_new_session=True,
     ) as child:
         try:
-            yield DataFusion(child)
+            yield Library(name, child)
         finally:
             child.kill()
 
@@ -139,7 +140,11 @@ def compare_with_datafusion(bench: Bench) -> None:
     scale_factor = bench.scale / 10
     folder = data_files(scale_factor)
     script = copy_script(folder, ["lineitem"]) + "VACUUM ANALYZE"
-    with partita.start(bench.binary) as server, start_datafusion(folder / "lineitem") as plain:
+    program = python_programs(DATAFUSION) / "python", WORKLOADS / "datafusion_queries.py"
+    with (
+        partita.start(bench.binary) as server,
+        start_library("DataFusion", *program, folder / "lineitem") as plain,
+    ):
         load([server], create_tables, lambda server: server.sql(script))
         caption = f"Scale factor {scale_factor:g}."
         with bench.comparison(caption, [server, plain], as_times=True) as comparison:

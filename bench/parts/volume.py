@@ -2,6 +2,8 @@
 
 import contextlib
 import os
+import shutil
+import time
 from collections.abc import Mapping, Sequence
 from functools import partial
 
@@ -12,10 +14,12 @@ from harness.measure import Measure
 from harness.part import MEMORY_MB_LEAST, Bench, Kind, Part
 from harness.partita import Partita
 from harness.pgbench import Load
-from harness.processes import Failure
+from harness.processes import Failure, seconds_of, wait_until
 from harness.servers import Server, await_quiet, load
+from harness.summary import percentile
 from workloads import events
 
+from parts.scaling import PLANS
 from parts.tpch import run_script
 
 ROWS = 10_000_000
@@ -37,15 +41,26 @@ INSERTING_RUNS = 4
 BY_UUID = "random reads by UUID"
 READS = {"random reads by key": events.BY_KEY, BY_UUID: events.BY_UUID}
 AMPLIFICATION = "bytes that a node writes for a byte of values"
+REBUILDING = "rebuilding a node under writes"
+# The writes go on for longer than the rebuild.
+REBUILD_SECONDS, INSERTS_PER_SECOND = 20, 500
+GROWING = "growing from three nodes to six"
+# The cluster looks at the sizes of its tables more often than this.
+SPLIT_PAUSE_SECONDS = 5
 LOG_FOLDERS = {"log", "journal", "pg_wal"}
 
 
-def compare(bench: Bench) -> None:
+def set_up(bench: Bench) -> tuple[int, int, str, str]:
+    """The rows, each server's megabytes, the command that loads the rows, and a caption."""
     rows = bench.scaled(ROWS, least=1000)
     megabytes = bench.scaled(MEMORY_MB, MEMORY_MB_LEAST)
     copy = f"\\copy events FROM '{events.data_file(rows)}'"
+    return rows, megabytes, copy, f"{rows:,} events; each server has {megabytes:,} MB of memory."
+
+
+def compare(bench: Bench) -> None:
+    rows, megabytes, copy, caption = set_up(bench)
     steps = {LOADING: copy, INDEXING: events.INDEXES}
-    caption = f"{rows:,} events; each server has {megabytes:,} MB of memory."
     with bench.limited_pair(megabytes) as entrances:
         servers = list(entrances)
         if bench.wants(INDEXED, WRITTEN):
@@ -56,7 +71,7 @@ def compare(bench: Bench) -> None:
                 run_once(bench, comparison, name, script)
                 if bench.failures:
                     return
-            load(servers, lambda server: server.sql("VACUUM ANALYZE events"))
+            load(servers, await_splits, lambda server: server.sql("VACUUM ANALYZE events"))
             bench.measure(comparison, *scans(entrances, rows))
         compare_disks(bench, DISK, servers)
         bench.compare(f"{CLIENTS} clients.", servers, *(reads(name, rows) for name in READS))
@@ -86,10 +101,7 @@ def compare_changes(bench: Bench, caption: str, servers: Sequence[Server], rows:
 
 def compare_by_uuid(bench: Bench) -> None:
     """Partita spreads the table over hash partitions, so no two neighbouring rows are alike."""
-    rows = bench.scaled(ROWS, least=1000)
-    megabytes = bench.scaled(MEMORY_MB, MEMORY_MB_LEAST)
-    copy = f"\\copy events FROM '{events.data_file(rows)}'"
-    caption = f"{rows:,} events; each server has {megabytes:,} MB of memory."
+    rows, megabytes, copy, caption = set_up(bench)
 
     def create(server: Server) -> None:
         clause = "WITH (partitions = 8)" if isinstance(server, Partita) else ""
@@ -110,15 +122,71 @@ def compare_by_uuid(bench: Bench) -> None:
 
 def measure_nodes(bench: Bench) -> None:
     """Each of three nodes has a copy of all rows. The bytes include the work after the load."""
-    rows = bench.scaled(ROWS, least=1000)
-    options = ["--memory-mb", str(bench.scaled(MEMORY_MB, MEMORY_MB_LEAST) // 2)]
+    rows, megabytes, copy, _ = set_up(bench)
+    options = ["--memory-mb", str(megabytes // 2)]
+    caption = f"{rows:,} events with both indexes."
     with partita.start(bench.binary, partita.THREE_NODES, options) as server:
         server.sql(f"{events.TABLE}; {events.INDEXES}")
-        before = server.written_megabytes()
-        load([server], partial(Server.sql, script=f"\\copy events FROM '{events.data_file(rows)}'"))
-        written = (server.written_megabytes() - before) / len(server.processes)
-    with bench.table(f"{rows:,} events with both indexes.", "measure", "MB", "ratio") as table:
-        table.add(AMPLIFICATION, round(written), written * 2**20 / (rows * events.VALUE_BYTES))
+        before, seconds = server.written_megabytes(), server.timed(copy).seconds
+        load([server], await_splits)
+        if bench.wants(AMPLIFICATION):
+            written = (server.written_megabytes() - before) / len(server.processes)
+            with bench.table(caption, "measure", "MB", "ratio") as table:
+                ratio = written * 2**20 / (rows * events.VALUE_BYTES)
+                table.add(AMPLIFICATION, round(written), ratio)
+        if bench.wants(REBUILDING):
+            with bench.table(caption, "measure", "MB", "MB/s", "p99 of INSERTs (ms)") as table:
+                table.add(REBUILDING, *rebuild_last_node(server, rows))
+        if bench.wants(GROWING):
+            rebalance(server)
+            load([server], await_splits)
+            growth = seconds_of(partial(double, server, options))
+            with bench.table(caption, "measure", "load (s)", "growth (s)", "share") as table:
+                table.add(GROWING, seconds, growth, growth / seconds)
+
+
+def rebuild_last_node(cluster: Partita, rows: int) -> tuple[int, float, float]:
+    """Replaces its disk. The time runs from its start until the cluster is healthy again."""
+    stored = cluster.disk_megabytes(without=LOG_FOLDERS) // len(cluster.processes)
+    process, seconds = cluster.processes[-1], list[float]()
+
+    def replace_once() -> None:
+        if seconds:
+            return time.sleep(0.02)
+        process.kill()
+        shutil.rmtree(cluster.folder() / str(len(cluster.processes) - 1))
+        seconds.append(seconds_of(process.start) + seconds_of(cluster.await_health))
+
+    cluster.sql("CREATE SEQUENCE keys")
+    writers = Load(events.insert(rows), clients=4)
+    times = writers.latencies_ms(cluster, REBUILD_SECONDS, INSERTS_PER_SECOND, replace_once)
+    return stored, stored / seconds[0], percentile(times, 99)
+
+
+def double(cluster: Partita, options: Sequence[str]) -> None:
+    for _ in range(len(cluster.processes)):
+        cluster.add("node", *options)
+    cluster.await_health()
+    rebalance(cluster)
+
+
+def rebalance(cluster: Partita) -> None:
+    """Approves plans until the workers lead even shares, and waits until the cluster is healthy."""
+    while True:
+        wait_until("the end of all plans", lambda: cluster.sql(PLANS).endswith("|0"))
+        plan = cluster.sql("SELECT partita.plan_rebalance()")
+        if cluster.sql(f"SELECT count(*) FROM partita.rebalance_steps WHERE plan = {plan}") == "0":
+            break
+        cluster.sql(f"SELECT partita.approve_plan({plan}); SELECT partita.wait_plan({plan})")
+    cluster.await_health()
+
+
+def await_splits(server: Server) -> None:
+    """A table splits in rounds after its load, and its server is quiet between those."""
+    seen = None
+    while isinstance(server, Partita) and (plans := server.sql(PLANS)) != seen:
+        seen = plans if plans.endswith("|0") else None
+        time.sleep(SPLIT_PAUSE_SECONDS)
 
 
 def run_once(bench: Bench, comparison: Comparison, name: str, script: str) -> None:
@@ -218,8 +286,8 @@ UUID_KEY = Part(
 )
 REPLICATED_LOAD = Part(
     "replicated-load",
-    "what three nodes write for the indexed load of `volume`",
+    "what three nodes write for the indexed load of `volume`, a rebuild, and growth to six",
     Kind.ALONE,
-    [AMPLIFICATION],
+    [AMPLIFICATION, REBUILDING, GROWING],
     measure_nodes,
 )
