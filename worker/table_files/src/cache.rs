@@ -13,7 +13,7 @@ use rustc_hash::FxBuildHasher;
 
 use crate::error::Result;
 
-/// The cache remembers one evicted page for so many bytes of its size, and keeps such a page longer
+/// The cache has one ghost entry for so many bytes of its size, and keeps an evicted page longer
 /// if it returns. With too few, the blocks of random reads keep filters and index pages out.
 const BYTES_PER_EVICTED_PAGE: usize = 4 << 10;
 /// What an entry takes beside its page.
@@ -52,7 +52,7 @@ impl std::fmt::Debug for PageCache {
 impl PageCache {
     pub fn new(bytes_max: usize) -> Arc<Self> {
         let pages = Cache::with(
-            // It remembers half as many as it is told to expect.
+            // `quick_cache` keeps one ghost entry for two of its estimated items.
             (2 * bytes_max / BYTES_PER_EVICTED_PAGE).max(1),
             bytes_max as u64,
             PageBytes,

@@ -1,6 +1,6 @@
 //! Writes the sorted entries of a local index as whole [table files](storage::ingestion).
 //!
-//! One thread merges the next entries while another encodes the last. Pieces hold nobody up. A file
+//! One thread merges the next entries while another encodes the last. Pieces take no locks. A file
 //! is attached only while the table has had no writer since its rows were read.
 
 use std::sync::Arc;
