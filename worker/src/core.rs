@@ -18,6 +18,7 @@ use storage::Engine;
 use crate::capture::state::Capture;
 use crate::commit::Pipeline;
 use crate::error::{Result, WorkerError};
+use crate::file_senders::FileSenders;
 use crate::handover::copies::Copies;
 use crate::handover::fence::Fence;
 use crate::index::feed_progress::Feeds;
@@ -75,9 +76,7 @@ pub(crate) struct Core {
     pub(crate) marks: Marks,
     pub(crate) fence: Fence,
     pub(crate) copies: Copies,
-    /// Held from a look at the pieces of a [table file](storage::ingestion) until the record that
-    /// relies on it is applied, and while other pieces are written.
-    pub(crate) file_pieces: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) file_senders: FileSenders,
     pub(crate) activity: Activity,
     pub(crate) references: ReferenceCopies,
     pub(crate) graphs: Arc<Graphs>,

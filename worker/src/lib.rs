@@ -19,6 +19,7 @@
 //! | `handover` | moves, splits and merges of partitions: copying and seals |
 //! | `maintenance` | the sample of requests, and checks of indexes |
 //! | `shapes` | what table files know of a table or an index |
+//! | `file_senders` | who may write the pieces of table files |
 //! | `sizes` | estimated rows and bytes of each partition |
 //! | `background` | periodic tasks |
 //! | `identity` | which worker of which cluster a data directory is; registration at the catalog |
@@ -35,6 +36,7 @@ mod capture;
 mod commit;
 mod core;
 mod error;
+mod file_senders;
 mod handover;
 pub mod identity;
 mod index;

@@ -176,7 +176,7 @@ impl Worker {
             has_caught_up: (!pipeline.is_replicated()).into(),
             oracle,
             copies: Default::default(),
-            file_pieces: Default::default(),
+            file_senders: Default::default(),
             activity: Default::default(),
             references: Default::default(),
             graphs: Arc::new(Graphs::new(graph_threads)),

@@ -1,10 +1,9 @@
 //! Discards the pieces of [table files](storage::ingestion) whose sender has given up.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use common::simulation::shrunk_time;
-use storage::{Frame, UnfinishedFile};
+use storage::UnfinishedFile;
 
 use crate::commit::Job;
 use crate::core::Core;
@@ -28,13 +27,14 @@ impl AbandonedFiles {
         if now < self.looked + shrunk_time("abandoned file", 1_000, ABANDONED_AFTER) {
             return Ok(());
         }
-        let Ok(alone) = Arc::clone(&core.file_pieces).try_lock_owned() else { return Ok(()) };
         let before = std::mem::replace(&mut self.unfinished, core.engine.unfinished_files());
         self.looked = now;
-        let abandoned = before.into_iter().filter(|file| self.unfinished.contains(file));
-        let frame: Frame = abandoned.flat_map(UnfinishedFile::discard).collect();
-        if !frame.is_empty() {
-            core.pipeline.submit(Job::plain(frame).then(Box::new(move |_| drop(alone)))).await?;
+        for file in before.into_iter().filter(|file| self.unfinished.contains(file)) {
+            let Some(turn) = core.file_senders.try_turn((file.shard, file.relation)) else {
+                continue;
+            };
+            let job = Job::plain(file.discard().collect());
+            core.pipeline.submit(job.then(Box::new(move |_| drop(turn)))).await?;
         }
         Ok(())
     }

@@ -138,7 +138,10 @@ impl Core {
         let (mut batch, limit) =
             (Batch::default(), end.min(LogPosition(copier.position.0 + LOG_BYTES_MAX)));
         while copier.position < limit && !copier.is_full(&batch) {
-            let frames = self.engine.read_log(copier.position, READ_BYTES)?;
+            let mut frames = self.engine.read_log(copier.position, READ_BYTES)?;
+            // A later frame may not be applied yet. Its deletion would go out now, and the scan
+            // below would put the deleted version into a file that follows it.
+            frames.retain(|(next, _)| *next <= end);
             if frames.is_empty() {
                 break;
             }

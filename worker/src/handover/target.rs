@@ -5,6 +5,7 @@
 //! So a call that comes late, also to a later leader, neither writes into a range that was cleaned
 //! nor cleans one that is being written.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use super::fence::{Seal, Stored};
 use crate::commit::Job;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
+use crate::file_senders::SenderTurn;
 use crate::index::entries::partition_prefix;
 use crate::index::feed_log::import_marker;
 use crate::sizes::sample::spread_keys;
@@ -37,13 +39,13 @@ impl Core {
         seal: Option<&Seal>,
         work: impl FnOnce(&CatalogState) -> Option<Frame>,
     ) -> Result<bool> {
-        self.append_holding((), version, seal, work).await
+        self.append_in_turn(Vec::new(), version, seal, work).await
     }
 
-    /// As [`Self::append_fenced`], with a guard that is kept until the frame is applied.
-    async fn append_holding(
+    /// As [`Self::append_fenced`], with turns that are kept until the frame is applied.
+    async fn append_in_turn(
         self: &Arc<Self>,
-        guard: impl Send + 'static,
+        turns: Vec<SenderTurn>,
         version: CatalogVersion,
         seal: Option<&Seal>,
         work: impl FnOnce(&CatalogState) -> Option<Frame>,
@@ -57,7 +59,7 @@ impl Core {
             "the floor of the handover fence only rises",
         );
         frame.push(stored.raised(&state, seal)?);
-        let release = Box::new(move |_| drop((writing, guard)));
+        let release = Box::new(move |_| drop((writing, turns)));
         self.pipeline.submit(Job::plain(frame).then(release)).await?;
         Ok(true)
     }
@@ -76,18 +78,27 @@ impl Core {
         id: CatalogVersion,
         body: &Bytes,
     ) -> Result<HandoverReply> {
-        let is_of_file = |it: &Record| matches!(it, Record::FilePiece { .. } | Record::Attach(_));
-        let is_allowed = |it: &Record| is_of_file(it) || matches!(it, Record::Write { .. });
+        let relation_of_file = |record: &Record| match record {
+            Record::FilePiece { relation, .. } => Some(*relation),
+            Record::Attach(file) => Some(file.relation),
+            _ => None,
+        };
+        let is_allowed =
+            |it: &Record| relation_of_file(it).is_some() || matches!(it, Record::Write { .. });
         let frame =
             storage::decode_body(body).filter(|frame| frame.iter().all(|(_, it)| is_allowed(it)));
         let mut frame = frame.ok_or_else(|| {
             WorkerError::Background("the rows of a handover cannot be read".to_owned())
         })?;
-        let only_sender = match frame.iter().any(|(_, record)| is_of_file(record)) {
-            true => Some(Arc::clone(&self.file_pieces).lock_owned().await),
-            false => None,
+        let places = frame.iter().filter_map(|(shard, it)| Some((*shard, relation_of_file(it)?)));
+        let mut turns = Vec::new();
+        for place in places.collect::<BTreeSet<_>>() {
+            turns.push(self.file_senders.turn(place).await);
+        }
+        let is_missing = |(shard, record): &(ShardId, Record)| match record {
+            Record::Attach(file) => !self.engine.has_arrived(*shard, file),
+            _ => false,
         };
-        let is_missing = |(shard, record): &(ShardId, Record)| matches!(record, Record::Attach(file) if !self.engine.has_arrived(*shard, file));
         if frame.iter().any(is_missing) {
             return Ok(HandoverReply::Lost);
         }
@@ -103,7 +114,7 @@ impl Core {
             })
         };
         let work = |state: &CatalogState| is_wanted(state).then_some(frame);
-        let is_done = self.append_holding(only_sender, id, None, work).await?;
+        let is_done = self.append_in_turn(turns, id, None, work).await?;
         fail_point::reached("handover.imported");
         Ok(if is_done { HandoverReply::Done } else { HandoverReply::Lost })
     }

@@ -104,9 +104,13 @@ impl Build {
     /// has other entries among its keys.
     async fn attach(&self, mut file: BuiltFile, watch: &Watch) -> Result<bool> {
         let (core, shard) = (&self.core, self.sources[0].shard);
-        let only_sender = Arc::clone(&core.file_pieces).lock_owned().await;
+        let turn = core.file_senders.turn((shard, self.maker.storage)).await;
+        let in_turn = |job: Job| {
+            let turn = Arc::clone(&turn);
+            job.then(Box::new(move |_| drop(turn)))
+        };
         while file.unsent_bytes() > 0 {
-            let job = Job::plain(file.take_pieces(shard, PIECE_BYTES));
+            let job = in_turn(Job::plain(file.take_pieces(shard, PIECE_BYTES)));
             // The checkpoint after the attachment holds up all writes while it syncs the log.
             core.pipeline
                 .submit(if file.unsent_bytes() > 0 { job.buffered() } else { job })
@@ -124,7 +128,7 @@ impl Build {
             return Ok(false);
         }
         let job = Job::plain(vec![(shard, Record::Attach(attachment))]).holding(held, writing);
-        core.pipeline.submit(job.buffered().then(Box::new(move |_| drop(only_sender)))).await?;
+        core.pipeline.submit(in_turn(job.buffered())).await?;
         Ok(true)
     }
 }

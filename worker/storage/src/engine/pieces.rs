@@ -20,6 +20,10 @@ fn relation_prefix(relation: RelationId) -> Vec<u8> {
     [PREFIX, &relation.0.to_be_bytes()].concat()
 }
 
+fn relation_of(key: &[u8]) -> Option<RelationId> {
+    Some(RelationId(u32::from_be_bytes(*key.strip_prefix(PREFIX)?.first_chunk()?)))
+}
+
 fn file_prefix(relation: RelationId, file: FileId) -> Vec<u8> {
     [&relation_prefix(relation)[..], &file.0.to_be_bytes()].concat()
 }
@@ -27,7 +31,8 @@ fn file_prefix(relation: RelationId, file: FileId) -> Vec<u8> {
 /// A file that has come in part. Two are equal if no piece has come between them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UnfinishedFile {
-    shard: ShardId,
+    pub shard: ShardId,
+    pub relation: RelationId,
     keys: Vec<Bytes>,
 }
 
@@ -121,7 +126,10 @@ impl Engine {
                 own.metadata_with_prefix(PREFIX).into_iter().map(|(key, _)| key).collect();
             let file = |key: &Bytes| key.slice(..key.len().saturating_sub(OFFSET_BYTES));
             let of_one = keys.chunk_by(|one, other| file(one) == file(other));
-            files.extend(of_one.map(|keys| UnfinishedFile { shard, keys: keys.to_vec() }));
+            files.extend(of_one.filter_map(|keys| {
+                let relation = relation_of(&keys[0])?;
+                Some(UnfinishedFile { shard, relation, keys: keys.to_vec() })
+            }));
         }
         files
     }
