@@ -27,6 +27,8 @@ use crate::{Node, member};
 const MAGIC: [u8; 8] = *b"\0partita";
 /// The version that a node of release 0.1.0 states.
 const LAST_RELEASE: u32 = 6;
+/// The kind of frame that asks for a frame of the same kind.
+const PING: i32 = 6;
 
 /// A packet, or an envelope without a body.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -171,7 +173,7 @@ async fn an_unreadable_request_fails_alone_and_an_unknown_frame_ends_the_stream(
     let node = Node::start(Some(Arc::default()), None).await;
     let mut socket = Socket::connect(&node).await;
     socket.exchange(Packet::greeting(PROTOCOL)).await.unwrap();
-    let ping = Packet::of(0, 6, Bytes::new());
+    let ping = Packet::of(0, PING, Bytes::new());
     assert_eq!(socket.exchange(ping.clone()).await.unwrap(), ping);
     let noise = Packet::of(1, 0, Bytes::from_static(b"noise"));
     for (request, expected) in [(noise, (1, 1)), (prepare_outcome_of(), (7, 0))] {
@@ -187,11 +189,14 @@ async fn answer_as(stream: TcpStream, magic: [u8; 8], stated: u32) {
     let reply = WorkerReply::PrepareOutcomeOf(PrepareOutcome::Forbidden);
     let reply = Bytes::from(rmp_serde::to_vec_named(&reply).unwrap());
     while let Ok(packet) = socket.receive().await {
-        let answer = match packet.frames.first() {
-            Some(call) => Packet::of(call.id, 0, reply.clone()),
-            None => Packet::greeting(stated),
-        };
-        _ = socket.send(answer).await;
+        if packet.frames.is_empty() {
+            _ = socket.send(Packet::greeting(stated)).await;
+        }
+        // A ping that falls due during the greeting comes before the call, in the same packet.
+        for Frame { id, kind, .. } in packet.frames {
+            let data = if kind == PING { Bytes::new() } else { reply.clone() };
+            _ = socket.send(Packet::of(id, kind, data)).await;
+        }
     }
 }
 
