@@ -13,9 +13,10 @@ use super::history::{
     Event, History, Isolation, Transaction, Wait, comparable_rows, open_steps, shown,
 };
 use super::quirks::{
-    adopts_immediate_key, fails_twice_at_commit, fires_between_parts, has_reordered_keys,
-    has_two_faults, is_needless_row_lock, is_own_limit, is_row_error, keeps_renamed_label,
-    shares_key_after_wait, shows_rewrite, takes_snapshot_in_vain,
+    adopts_immediate_key, fails_twice_at_commit, fires_between_parts, forgets_deferred_check,
+    has_reordered_keys, has_two_faults, is_needless_row_lock, is_own_limit, is_row_error,
+    keeps_renamed_label, may_spare_table, shares_key_after_wait, shows_rewrite,
+    takes_snapshot_in_vain,
 };
 use super::refusals::Refusals;
 use super::script::Step;
@@ -281,6 +282,9 @@ impl Comparison<'_> {
             {
                 return Verdict::Open;
             }
+            (Ok(_), Err(report)) if forgets_deferred_check(&self.history.events[..=at], report) => {
+                return Verdict::Open;
+            }
             (_, Err(report)) if keeps_renamed_label(&self.history.events[..=at], report) => {
                 return Verdict::Open;
             }
@@ -316,6 +320,7 @@ fn missing_wait(sessions: &mut Sessions, event: &Event, earlier: &[Event]) -> Ve
         "relation"
             if is_table_locked
                 && step.mentions(&table)
+                && !may_spare_table(step)
                 && (step.has("adds") || step.has("removes")) =>
         {
             "table"

@@ -100,6 +100,7 @@ pub(super) fn is_own_limit(history: &History, at: usize, report: &Report) -> boo
         }
         // The check of a foreign key between arrays with different modifiers does not compile.
         "42883" if report.message.ends_with("= anyarray") => true,
+        "42883" if report.message.contains(": anyarray pg_catalog.=") => true,
         // The planner casts a constant, also if no partition can have a row.
         "22001" | "22003" => history.events[at].outcome.as_ref().is_ok_and(changes_nothing),
         // A type change drops and adds constraints. Partita keeps them, and reads their
@@ -115,9 +116,16 @@ pub(super) fn is_own_limit(history: &History, at: usize, report: &Report) -> boo
 /// Whether a wait for a row of `table` may follow from a lock that only PostgreSQL takes.
 pub(super) fn is_needless_row_lock(step: &Step, earlier: &[Event], table: &str) -> bool {
     let has_run = |words: &str| earlier.iter().any(|it| it.step.sql.contains(words));
-    let others = open_steps(earlier, step);
-    let has_cause =
-        |it: &&Step| it.sql.contains("INSERT") || it.mentions(table) && !it.has("reads");
+    let mut others = open_steps(earlier, step);
+    // A step that has failed holds no lock.
+    others.retain(|it| earlier.iter().any(|event| event.step == **it && event.outcome.is_ok()));
+    // Nobody waits for a row that an open transaction has inserted.
+    let only_inserts = |it: &Step| {
+        it.sql.starts_with(&format!("INSERT INTO {table}")) && !it.sql.contains("DO UPDATE")
+    };
+    let has_cause = |it: &&Step| {
+        (it.sql.contains("INSERT") || it.mentions(table) && !it.has("reads")) && !only_inserts(it)
+    };
     // What the earlier steps of its own block have locked is no cause of a wait.
     let own = earlier.iter().rev().filter(|it| it.step.session == step.session);
     let own = own.take_while(|it| it.status != 'I').map(|it| &it.step);
@@ -223,4 +231,23 @@ pub(super) fn keeps_renamed_label(events: &[Event], report: &Report) -> bool {
     report.message.starts_with("invalid input value for enum")
         && report.context.is_some()
         && events.iter().any(|it| it.outcome.is_ok() && it.step.sql.contains("RENAME VALUE"))
+}
+
+/// Whether the last of these events fails a deferred check of a NOT VALID key, in a block that has
+/// changed a type since. PostgreSQL has then added the key again, and commits the orphan.
+pub(super) fn forgets_deferred_check(events: &[Event], report: &Report) -> bool {
+    let Some((last, earlier)) = events.split_last() else { return false };
+    let own = earlier.iter().rev().filter(|it| it.step.session == last.step.session);
+    let mut block = own.take_while(|it| it.status != 'I').filter(|it| it.outcome.is_ok());
+    report.code == "23503"
+        && (last.step.sql == "COMMIT" || last.step.sql.starts_with("SET CONSTRAINTS"))
+        && earlier.iter().any(|it| it.step.has("unvalidated") && it.step.sql.contains("DEFERRABLE"))
+        && block.any(|it| it.step.changes_type())
+        && block.any(|it| !it.step.is_control() && !it.step.has("ddl") && !it.step.has("reads"))
+}
+
+/// Whether a step deletes from both tables, so that its rows may all be of one. A write that finds
+/// no row takes no table lock in Partita.
+pub(super) fn may_spare_table(step: &Step) -> bool {
+    ["p", "c"].iter().all(|table| step.sql.contains(&format!(" AS (DELETE FROM {table} ")))
 }
