@@ -16,7 +16,7 @@ from harness.processes import Failure, run
 from harness.servers import Server, await_quiet
 from harness.summary import Work
 
-PACKAGES = "numpy==2.4.6", "psycopg[binary]==3.2.3"
+PACKAGES = "numpy==2.4.6", "psycopg[binary]==3.3.11"
 DATA_PACKAGES = "onnxruntime==1.32.0", "tokenizers==0.22.1", "huggingface-hub==0.36.0"
 # For each data set its operator and its operator class.
 DATA = {

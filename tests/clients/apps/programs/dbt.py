@@ -9,7 +9,7 @@ from programs.program import PythonProgram, expect
 
 class Dbt(PythonProgram):
     name = "dbt"
-    pins = ("dbt-core==1.10.15", "dbt-postgres==1.9.1")
+    pins = ("dbt-core==1.12.8", "dbt-postgres==1.11.0")
 
     def prepare(self) -> None:
         self.variables |= {"DO_NOT_TRACK": "1", "DBT_PROFILES_DIR": str(self.folder)}

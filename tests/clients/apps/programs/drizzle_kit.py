@@ -8,7 +8,7 @@ from programs.program import NodeProgram, expect, expect_text
 
 class DrizzleKit(NodeProgram):
     name = "drizzle-kit"
-    pins = ("drizzle-kit@0.31.11", "drizzle-orm@0.45.4", "pg@8.16.3")
+    pins = ("drizzle-kit@0.31.11", "drizzle-orm@0.45.4", "pg@8.23.1")
 
     def prepare(self) -> None:
         self.run("drizzle-kit", "generate")

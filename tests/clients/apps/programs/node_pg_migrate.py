@@ -5,7 +5,7 @@ from programs.program import NodeProgram, expect
 
 class NodePgMigrate(NodeProgram):
     name = "node-pg-migrate"
-    pins = ("node-pg-migrate@9.0.0", "pg@8.16.3")
+    pins = ("node-pg-migrate@9.0.1", "pg@8.23.1")
 
     def migrate(self) -> None:
         self.run("node-pg-migrate", "up")

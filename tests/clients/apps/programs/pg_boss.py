@@ -5,7 +5,7 @@ from programs.program import NodeProgram
 
 class PgBoss(NodeProgram):
     name = "pg-boss"
-    pins = ("pg-boss@12.40.0",)
+    pins = ("pg-boss@12.45.0",)
 
     def migrate(self) -> None:
         self.run("node", "migrate.mjs")

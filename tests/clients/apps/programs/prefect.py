@@ -16,7 +16,7 @@ DATABASE_ERROR = re.compile(
 
 class Prefect(PythonProgram):
     name = "prefect"
-    pins = ("prefect==3.9.8",)
+    pins = ("prefect==3.10.0",)
 
     def prepare(self) -> None:
         self.variables |= {

@@ -17,7 +17,7 @@ MESSAGES = ("The ferries leave at noon", "Bring a warm coat", "One ferry was can
 
 class Synapse(PythonProgram):
     name = "synapse"
-    pins = ("matrix-synapse==1.163.2", "psycopg2-binary==2.9.10")
+    pins = ("matrix-synapse==1.167.1", "psycopg2-binary==2.9.13")
     database_options = "TEMPLATE template0 ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C'"
 
     def prepare(self) -> None:

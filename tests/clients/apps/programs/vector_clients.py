@@ -7,7 +7,7 @@ DRIVERS = ("psycopg[binary]==3.3.11", "asyncpg==0.32.0")
 
 class PgvectorPython(PythonProgram):
     name = "pgvector-python"
-    pins = ("pgvector==0.5.1", "numpy==2.4.6", "SQLAlchemy==2.1.10", "Django==5.2.20", *DRIVERS)
+    pins = ("pgvector==0.5.1", "numpy==2.4.6", "SQLAlchemy==2.1.11", "Django==5.2.20", *DRIVERS)
     needs_pgvector = True
 
     def migrate(self) -> None:
@@ -21,7 +21,7 @@ class PgvectorPython(PythonProgram):
 
 class PgvectorNode(NodeProgram):
     name = "pgvector-node"
-    pins = ("pgvector@0.2.1", "pg@8.13.1", "knex@3.1.0", "sequelize@6.37.5")
+    pins = ("pgvector@0.3.1", "pg@8.23.1", "knex@3.3.0", "sequelize@6.37.8")
     needs_pgvector = True
 
     def migrate(self) -> None:
