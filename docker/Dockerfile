@@ -1,5 +1,5 @@
 # Partita in a container: docker build -f docker/Dockerfile -t partita .
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc g++ make libc6-dev python3 && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .

@@ -317,7 +317,7 @@ impl Store {
         change(&mut next);
         let written =
             self.marks_file.write(0, &next.encode()).and_then(|()| self.marks_file.sync_data());
-        written.map_err(|error| Fault::Io(error).at(&self.directory.join(MARKS_FILE)))?;
+        written.map_err(|error| Fault::Io(error.into()).at(&self.directory.join(MARKS_FILE)))?;
         *marks = next;
         Ok(())
     }

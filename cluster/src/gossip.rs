@@ -14,9 +14,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::WorkerId;
 use foca::{AccumulatingRuntime, Config, Foca, Identity, PostcardCodec};
-use foca_rand::rngs::StdRng;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use rand::rngs::StdRng;
 use rpc::host_api::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -85,13 +85,8 @@ pub(crate) async fn run(
         Reports::default(),
     );
     let config = Config { periodic_gossip: None, probe_period: ROUND, ..Config::new_lan(NODES) };
-    let foca = Foca::with_custom_broadcast(
-        own,
-        config,
-        foca_rand::make_rng(),
-        PostcardCodec,
-        reports.clone(),
-    );
+    let foca =
+        Foca::with_custom_broadcast(own, config, rand::make_rng(), PostcardCodec, reports.clone());
     let mut gossip = Gossip {
         context,
         foca,

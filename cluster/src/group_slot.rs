@@ -3,7 +3,6 @@
 
 mod calls;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -135,7 +134,7 @@ impl Service for GroupSlot {
                 successor = Box::pin(
                     steering::steer(replica, view, leaving, &leader.stays, &drain)
                 ) => Some(successor),
-                never = announce(replica, &worker, &self.is_used) => match never {},
+                never = announce(replica, &worker, &self.is_used) => never,
             };
             self.leader_slot.close();
             let mut stopped = std::pin::pin!(worker.stop());
@@ -167,7 +166,7 @@ impl Service for GroupSlot {
     }
 }
 
-async fn announce(replica: &Replica, worker: &Worker, is_used: &AtomicBool) -> Infallible {
+async fn announce(replica: &Replica, worker: &Worker, is_used: &AtomicBool) -> ! {
     let mut idle = 0_u32;
     loop {
         match worker.recent_closed_timestamp(BEAT).await {

@@ -63,6 +63,7 @@ fn encrypted(
     assert_eq!(&answer, b"S");
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(path(directory, "ca.crt")).unwrap()).unwrap();
+    #[expect(deprecated, reason = "only a second library of cryptography is post-quantum")]
     let builder =
         ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let config = builder

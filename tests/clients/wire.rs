@@ -17,7 +17,7 @@ use bytes::{BufMut, BytesMut};
 use postgres_protocol::IsNull;
 use postgres_protocol::message::frontend;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tests::client::{Address, Client, ClientError};
 use tests::number_from_environment;
 use tests::partita::Partita;

@@ -11,7 +11,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tests::client::{Client, ClientError};
 use tests::nodes::{Nodes, Role};
 use tests::partita::Partita;

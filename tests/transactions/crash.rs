@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use common::clock::{Clock, SystemClock};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tests::acknowledged::{Writer, check_accounts, create_tables};
 use tests::client::{Address, Client, ClientError};
 use tests::partita::{Cluster, Partita};

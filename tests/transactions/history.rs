@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use common::clock::{Clock, SystemClock};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tests::client::{Address, Client};
 use tests::history::check::{AnomalyReport, check};
 use tests::history::faults::{self, Fault, NODES};

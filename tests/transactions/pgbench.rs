@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use common::clock::{Clock, SystemClock};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tests::client::{Address, Client, ClientError};
 use tests::number_from_environment;
 use tests::partita::Cluster;

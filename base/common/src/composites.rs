@@ -265,9 +265,7 @@ impl<'a> RecordReader<'a> {
         let count = usize::from(u16::from_le_bytes(count));
         let (oids, rest) =
             rest.split_at_checked(4 * count).ok_or(RowError::Malformed("short record"))?;
-        let types = oids
-            .chunks_exact(4)
-            .map(|oid| type_of(Oid(u32::from_le_bytes([oid[0], oid[1], oid[2], oid[3]]))));
+        let types = oids.as_chunks().0.iter().map(|oid| type_of(Oid(u32::from_le_bytes(*oid))));
         let types = types
             .collect::<Option<Vec<_>>>()
             .ok_or(RowError::Malformed("unknown type in a record"))?;

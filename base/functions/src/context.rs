@@ -192,7 +192,7 @@ impl SessionSettings {
     pub fn relation_schemas(&self) -> impl Iterator<Item = &str> {
         let named = |schema: &str| self.search_path.iter().any(|s| s == schema);
         let temporary = self.temporary_schema.as_deref().filter(|_| !named(TEMPORARY_SCHEMA));
-        let system = Some("pg_catalog").filter(|_| !named("pg_catalog"));
+        let system = (!named("pg_catalog")).then_some("pg_catalog");
         temporary
             .into_iter()
             .chain(system)

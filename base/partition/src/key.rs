@@ -455,8 +455,10 @@ fn decode_array(ty: SqlType, bytes: &[u8]) -> Option<(Datum, usize)> {
     at += 2;
     let mut numbers = bytes
         .get(at..at + 8 * count)?
-        .chunks_exact(4)
-        .map(|b| (u32::from_be_bytes([b[0], b[1], b[2], b[3]]) ^ (1 << 31)).cast_signed());
+        .as_chunks()
+        .0
+        .iter()
+        .map(|number| (u32::from_be_bytes(*number) ^ (1 << 31)).cast_signed());
     let mut dimensions = Vec::with_capacity(count);
     while let (Some(length), Some(lower)) = (numbers.next(), numbers.next()) {
         dimensions.push(Dimension { length, lower });

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use common::vectors::VectorKind;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use vectors::distance::{Metric, Operands, Target};
 use vectors::graph::{Graph, Near, NodeId, Saved, Search, Shape};
 use vectors::space::Space;

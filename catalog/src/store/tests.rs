@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use common::enums::{EnumDefinition, EnumLabel, EnumType};
 use common::ids::Timestamp;
 use common::user_types::{UserType, UserTypeKind};
+use redb::BackendError;
 use redb::backends::InMemoryBackend;
 
 use super::*;
@@ -168,23 +169,24 @@ impl Failing {
 }
 
 impl StorageBackend for Failing {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.step().and_then(|()| self.file.set_len(len))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        self.step()?;
+        self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.step()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.step()?)
     }
 
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), BackendError> {
         self.step()?;
         self.file.set_len(self.len()?.max(offset + bytes.len() as u64))?;
         self.file.write(offset, bytes)

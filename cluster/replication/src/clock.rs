@@ -30,6 +30,14 @@ impl openraft::Instant for Instant {
     fn now() -> Self {
         Self(tokio::time::Instant::now())
     }
+
+    fn checked_add(&self, counted: Duration) -> Option<Self> {
+        self.0.checked_add(true_time(counted)).map(Self)
+    }
+
+    fn checked_sub(&self, counted: Duration) -> Option<Self> {
+        self.0.checked_sub(true_time(counted)).map(Self)
+    }
 }
 
 impl Add<Duration> for Instant {

@@ -18,6 +18,7 @@
 //! | `watched_disk` | for how long an engine has been waiting for its files |
 //! | `machine` | applying entries to the engine |
 //! | `network`, `notices`, `thrift`, `pipelining`, `snapshots` | messages to other replicas; sparing them; overlapping them; sending and receiving snapshots |
+//! | `wire` | the messages whose form is ours, so that it stays the same when `openraft` changes |
 //! | [`rebuild`] | replacing a damaged engine by a snapshot of another copy |
 //! | [`recovery`] | making a replica the only member of its group, offline |
 //! | `raft`, `clock` | the types, the runtime and the clock that `openraft` is given |
@@ -51,6 +52,7 @@ pub mod store;
 mod thrift;
 mod timing;
 mod watched_disk;
+mod wire;
 
 pub use journal::Journal;
 pub use leadership::{Deposed, Leadership};

@@ -16,8 +16,8 @@ use futures::{FutureExt, Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{LogIdOptionExt, RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
@@ -38,6 +38,7 @@ use crate::retention::Retention;
 use crate::snapshots::{self, Turn};
 use crate::thrift::Thrift;
 use crate::timing::STALL;
+use crate::wire::{AppendReply, Candidacy};
 
 /// Entries for a member that answers no heartbeats wait so long, or until it does. Each attempt
 /// costs the leader a read of its journal and a connection.
@@ -54,8 +55,8 @@ type Sent<T> = Result<T, RPCError<Types>>;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
     Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<Types>),
-    PreVote(VoteRequest<Types>),
+    Vote(Candidacy),
+    PreVote(Candidacy),
     Transfer(TransferLeaderRequest<Types>),
     /// Chunks are numbered from 0 within a transfer.
     Chunk {
@@ -207,10 +208,15 @@ impl Link {
             .map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
 
-    async fn append(
-        &self,
-        request: AppendEntriesRequest<Types>,
-    ) -> Sent<AppendEntriesResponse<Types>> {
+    async fn append(&self, request: AppendEntriesRequest<Types>) -> Sent<AppendResult<Types>> {
+        let (before, last) = (request.prev_log_id, request.last_log_id());
+        self.send_entries(request).await?.result(before, last).ok_or_else(|| {
+            let error = Report::internal("the member reports a conflict at the start of the log");
+            RPCError::Unreachable(Unreachable::new(&error))
+        })
+    }
+
+    async fn send_entries(&self, request: AppendEntriesRequest<Types>) -> Sent<AppendReply> {
         let links = &self.network.links;
         let is_silent = |contacts: &Contacts| contacts.is_silent(self.to);
         if is_silent(&links.contacts.borrow()) {
@@ -243,7 +249,7 @@ impl Link {
     async fn append_in_stream(
         &self,
         mut request: AppendEntriesRequest<Types>,
-    ) -> Sent<StreamAppendResult<Types>> {
+    ) -> Sent<AppendResult<Types>> {
         let before = request.prev_log_id;
         let (last, sent) = (request.entries.last().map(|entry| entry.log_id), Instant::now());
         // Raft postpones a purge while any stream needs an entry, however far that one lags. After
@@ -262,7 +268,7 @@ impl Link {
         if last.is_some() {
             self.thrift.lock().note(sent, self.network.machine.applied() >= last);
         }
-        Ok(answer.into_stream_result(before, last.or(before)))
+        Ok(answer)
     }
 
     /// Requests are made when they are taken, so a later one has more entries.
@@ -284,7 +290,7 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         self.append(request).await
     }
 
@@ -292,7 +298,7 @@ impl RaftNetworkV2<Types> for Link {
         &'s mut self,
         requests: S,
         _: RPCOption,
-    ) -> BoxFuture<'s, Sent<BoxStream<'s, Sent<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'s, Sent<BoxStream<'s, Sent<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
@@ -303,7 +309,7 @@ impl RaftNetworkV2<Types> for Link {
             link.thriftily(requests.boxed()).boxed(),
             send,
             move || link.network.links.contacts.borrow().latency(link.to).is_distant(),
-            |answer| matches!(answer, Ok(Err(StreamAppendError::Conflict(_)))),
+            |answer| matches!(answer, Ok(Err(AppendError::Conflict { .. }))),
         );
         std::future::ready(Ok(answers.boxed())).boxed()
     }
@@ -313,7 +319,7 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(Message::Vote(request), STALL).await
+        self.call(Message::Vote(request.into()), STALL).await
     }
 
     async fn transfer_leader(

@@ -86,10 +86,10 @@ pub(crate) fn config() -> Config {
         // `Replica::trim` decides on both.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX / 2,
-        backoff: "50ms 50ms".to_owned(),
+        backoff: Some("50ms 50ms".to_owned()),
         api_channel_size: Some(1_024),
         notification_channel_size: Some(8_192),
-        api_batch_capacity: 64,
+        api_batch_capacity: Some(64),
         ..Config::default()
     }
 }

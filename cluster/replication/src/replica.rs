@@ -41,6 +41,7 @@ use crate::retention::Kept;
 use crate::snapshots::Incoming;
 use crate::store::{ReplicaKey, Store, Stored};
 use crate::timing::PROMISE_MAX;
+use crate::wire::AppendReply;
 
 /// Between syncs of the engine, after each of which the log is trimmed.
 const TRIM: Duration = Duration::from_secs(1);
@@ -303,7 +304,7 @@ impl Replica {
     /// The snapshots that it can serve without a leader.
     pub fn closed(&self) -> Option<Closed> {
         let (engine, applied) = (self.engine()?, self.machine.applied()?);
-        let follower = Some(&*engine).filter(|_| !self.raft.is_leader());
+        let follower = (!self.raft.is_leader()).then_some(&*engine);
         let mut announced = self.announced.lock();
         announced.advance(applied.index, follower);
         announced.closed(&engine)
@@ -319,7 +320,8 @@ impl Replica {
                 Message::Append(request) => {
                     self.follow(request.vote.leader_id)?;
                     self.machine.hold_new_log();
-                    pack(&self.raft.append_entries(request).await.map_err(stopped)?)
+                    let result = self.raft.append_entries(request).await.map_err(stopped)?;
+                    pack(&AppendReply::from(result))
                 }
                 Message::Heartbeat { leader, promise } => {
                     pack(&self.answer_heartbeat(leader, promise))

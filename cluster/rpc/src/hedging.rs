@@ -49,14 +49,14 @@ impl Default for Budget {
 impl Budget {
     fn earn(&self, requests: u32) {
         let limit = HEDGES_SAVED * REQUESTS_PER_HEDGE;
-        _ = self.credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |credit| {
+        _ = self.credit.try_update(Ordering::Relaxed, Ordering::Relaxed, |credit| {
             (credit < limit).then_some(limit.min(credit + requests))
         });
     }
 
     fn spend(&self) -> bool {
         self.credit
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |credit| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |credit| {
                 credit.checked_sub(REQUESTS_PER_HEDGE)
             })
             .is_ok()

@@ -5,7 +5,6 @@
 //! nobody has called it for a while. Without calls, or without the catalog's timestamps, its
 //! leaders cannot commit, and give way (`replication::Replica::obstacle`).
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -168,7 +167,7 @@ impl Host {
         self.stop_tasks.run_until_cancelled(Box::pin(watched)).await;
     }
 
-    async fn watch_callers(&self, view: &View) -> Infallible {
+    async fn watch_callers(&self, view: &View) -> ! {
         let mut quiet_beats = 0;
         loop {
             beat(BEAT).await;
@@ -189,7 +188,7 @@ impl Host {
         }
     }
 
-    async fn watch_catalog_link(&self, view: &View) -> Infallible {
+    async fn watch_catalog_link(&self, view: &View) -> ! {
         loop {
             beat(BEAT).await;
             let lacks_catalog = view.route.0.silence() > BLOCKED;
@@ -198,7 +197,7 @@ impl Host {
     }
 
     /// Makes sure that the catalog is not silent for lack of calls.
-    async fn probe_catalog(&self, view: &View) -> Infallible {
+    async fn probe_catalog(&self, view: &View) -> ! {
         loop {
             beat(BEAT).await;
             if view.route.0.silence() > QUIET_CATALOG && self.has_fellow_replicas() {

@@ -90,6 +90,7 @@ impl Credentials {
 
 impl ClusterTls {
     fn new(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, Box<dyn Error>> {
+        #[expect(deprecated, reason = "only a second library of cryptography is post-quantum")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let chain = |pem| CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
         let mut roots = RootCertStore::empty();

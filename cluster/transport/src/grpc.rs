@@ -1,6 +1,5 @@
 //! The gRPC server. Its only method, `Stream`, is one request with many answers.
 
-use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,7 +32,7 @@ where
     S: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
 {
     let stop = node.stop.clone().cancelled_owned();
-    let connections = ReceiverStream::new(connections).map(Ok::<_, Infallible>);
+    let connections = ReceiverStream::new(connections).map(Ok::<_, !>);
     Server::builder()
         .max_concurrent_streams(CALLS_MAX)
         .http2_max_pending_accept_reset_streams(Some(CANCELLED_MAX))
@@ -59,10 +58,10 @@ type Handled<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 impl Service<http::Request<Body>> for NodeService {
     type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = Handled<Result<Self::Response, Infallible>>;
+    type Error = !;
+    type Future = Handled<Result<Self::Response, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

@@ -235,8 +235,7 @@ fn explicit(context: &DdlContext, mut query: Query, own: &ViewUse) -> Query {
                 expanded(value).into_iter().map(move |value| Output { value, alias: alias.clone() })
             });
             select.outputs = outputs.collect();
-            Some(select.outputs.len())
-                .filter(|_| !select.outputs.iter().any(|it| it.value.is_star()))
+            (!select.outputs.iter().any(|it| it.value.is_star())).then_some(select.outputs.len())
         }
         _ => None,
     };

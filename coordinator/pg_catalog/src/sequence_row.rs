@@ -50,7 +50,7 @@ impl TableProvider for SequenceRow {
     async fn scan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         _filters: &[Expr],
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
@@ -61,7 +61,7 @@ impl TableProvider for SequenceRow {
             Arc::new(BooleanArray::from(vec![standing.is_called])),
         ];
         let wanted: Vec<usize> =
-            projection.cloned().unwrap_or_else(|| (0..columns.len()).collect());
+            projection.map_or_else(|| (0..columns.len()).collect(), <[usize]>::to_vec);
         let schema = Arc::new(self.schema.project(&wanted)?);
         let options = RecordBatchOptions::new().with_row_count(Some(1));
         let arrays = wanted.iter().map(|at| Arc::clone(&columns[*at])).collect();

@@ -396,7 +396,7 @@ impl Plan {
         execution: &Execution<'_>,
     ) -> Result<Option<Output<'_>>, Stop> {
         let is_due = |_: &&FewPlan| {
-            self.in_frames.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_err()
+            self.in_frames.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_err()
         };
         let Some(few) = self.few.as_ref().filter(is_due) else { return Ok(None) };
         let rows = running.few((&self.steps, few), execution).await?;

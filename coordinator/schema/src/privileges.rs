@@ -364,7 +364,7 @@ pub fn refused_function(state: &CatalogState, role: Oid, bound: &Bound) -> Optio
                 calls.iter().for_each(|(_, call)| look(call.func.name()));
             }
         }
-        Ok::<_, std::convert::Infallible>(())
+        Ok::<_, !>(())
     };
     let Ok(()) = bound.statement.clone().for_each_plan(&mut in_plan);
     found

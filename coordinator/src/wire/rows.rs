@@ -228,7 +228,7 @@ impl ValueWriter {
         let rows = &*rows.columns;
         let last = rows.outputs.iter().max().map_or(0, |c| c + 1);
         let mut reader = RowReader::new(row).map_err(|e| e.report())?;
-        let mut fields: smallvec::SmallVec<[Option<Field<'_>>; 16]> = smallvec::SmallVec::new();
+        let mut fields: smallvec::SmallVec<Option<Field<'_>>, 16> = smallvec::SmallVec::new();
         for ty in &rows.types[..last] {
             fields.push(reader.next_field(*ty).map_err(|e| e.report())?);
         }
@@ -262,7 +262,7 @@ impl ValueWriter {
         from: usize,
         rows: usize,
     ) -> Result<usize, Report> {
-        let nulls: smallvec::SmallVec<[_; 16]> =
+        let nulls: smallvec::SmallVec<_, 16> =
             batch.columns().iter().map(|array| array.nulls()).collect();
         for row in from..from + rows {
             self.put_row(connection, |out| {

@@ -53,7 +53,7 @@ pub(super) struct Handshake {
 impl Tls {
     /// Reads and checks the files.
     pub fn load(files: &TlsFiles) -> Result<Self, Report> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(connector::crypto_provider());
         let chain = certificates(&files.certificate)?;
         let key = PrivateKeyDer::from_pem_file(&files.key)
             .map_err(|error| unusable(&files.key, error))?;

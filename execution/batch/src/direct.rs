@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
-use arrow::compute::{CastOptions, and_kleene, or_kleene};
+use arrow::compute::{and_kleene, or_kleene};
 use arrow::datatypes::{DataType, FieldRef, Schema};
 use datafusion::common::ScalarValue;
 use datafusion::common::config::ConfigOptions;
@@ -32,7 +32,7 @@ enum Node {
     Input(usize),
     Constant(ScalarValue),
     Call(Box<Call>),
-    Cast(Box<Node>, DataType, Box<CastOptions<'static>>),
+    Cast(Box<Node>, Box<CastExpr>),
     Binary(Operator, Box<[Node; 2]>),
 }
 
@@ -91,11 +91,7 @@ impl Node {
             return Some(Self::Constant(literal.value().clone()));
         }
         if let Some(cast) = expr.downcast_ref::<CastExpr>() {
-            return Some(Self::Cast(
-                Box::new(below(cast.expr())?),
-                cast.cast_type().clone(),
-                Box::new(cast.cast_options().clone()),
-            ));
+            return Some(Self::Cast(Box::new(below(cast.expr())?), Box::new(cast.clone())));
         }
         if let Some(binary) = expr.downcast_ref::<BinaryExpr>() {
             let are_truths = || {
@@ -131,11 +127,11 @@ impl Node {
             Self::Input(at) => (inputs.value)(*at),
             Self::Constant(value) => Ok(ColumnarValue::Scalar(value.clone())),
             Self::Call(call) => call.evaluate(inputs),
-            Self::Cast(operand, ty, options) => match (operand.evaluate(inputs)?, ty) {
+            Self::Cast(operand, cast) => match (operand.evaluate(inputs)?, cast.cast_type()) {
                 (ColumnarValue::Scalar(ScalarValue::Int32(value)), DataType::Int64) => {
                     Ok(ColumnarValue::Scalar(ScalarValue::Int64(value.map(i64::from))))
                 }
-                (value, _) => value.cast_to(ty, Some(options)),
+                (value, ty) => value.cast_to(ty, Some(&cast.cast_options())),
             },
             Self::Binary(op @ (Operator::And | Operator::Or), operands) => {
                 let first = operands[0].evaluate(inputs)?.into_array(inputs.rows)?;

@@ -206,7 +206,7 @@ impl Reservation {
         let grown =
             |size: usize| size.checked_add(bytes).filter(|size| *size <= UNRESERVED_BYTES_MAX);
         if self.reserved.get().is_none()
-            && self.unreserved.fetch_update(Relaxed, Relaxed, grown).is_ok()
+            && self.unreserved.try_update(Relaxed, Relaxed, grown).is_ok()
         {
             return Ok(());
         }
@@ -236,6 +236,6 @@ impl Reservation {
             reserved.shrink(given);
             rest -= given;
         }
-        _ = self.unreserved.fetch_update(Relaxed, Relaxed, |size| Some(size.saturating_sub(rest)));
+        _ = self.unreserved.try_update(Relaxed, Relaxed, |size| Some(size.saturating_sub(rest)));
     }
 }

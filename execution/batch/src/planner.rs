@@ -26,12 +26,11 @@ use crate::context::StatementContext;
 use crate::describe::Operator;
 use crate::distributed::fragment::MERGED_BATCH_ROWS;
 use crate::errors::report;
-use crate::exec::batch_limits::LimitBatches;
 use crate::exec::gather::streams;
 use crate::exec::yielding::{self, Polled};
 use crate::memory;
 use crate::optimizer::barriers::remove_barrier;
-use crate::optimizer::rules;
+use crate::optimizer::rules::{self, PhysicalRule};
 use crate::optimizer::short_circuit::guard_operands;
 use crate::optimizer::simplify::rewrite_expressions;
 use crate::statistics::Statistics;
@@ -49,6 +48,7 @@ pub struct Planner {
     analyzer: Analyzer,
     /// The rules for a plan that is optimised but for its parameters.
     simplifier: Arc<Optimizer>,
+    placement: Vec<PhysicalRule>,
     pub statistics: Statistics,
 }
 
@@ -79,12 +79,12 @@ impl Planner {
             .with_analyzer_rules(Vec::new())
             .with_optimizer_rules(yielding::checked_logical(rules::logical()))
             .with_physical_optimizer_rules(yielding::checked_physical(rules::physical()?))
-            .with_physical_optimizer_rule(Arc::new(LimitBatches))
             .build();
         Ok(Self {
             state,
             analyzer: rules::analyzer(),
             simplifier,
+            placement: yielding::checked_physical(rules::placement()),
             statistics: Statistics::default(),
         })
     }
@@ -171,7 +171,9 @@ impl Planner {
         state.config_mut().options_mut().extensions.insert(plan_statistics);
         let last_steps = |node| guard_operands(node)?.transform_data(remove_barrier);
         let plan = plan.clone().rewrite_up(last_steps).map_err(|e| report(&e))?.data;
-        state.query_planner().create_physical_plan(&plan, &state).await.map_err(|e| report(&e))
+        let checked = state.query_planner().create_physical_plan(&plan, &state).await;
+        let place = |plan, rule: &PhysicalRule| rule.optimize(plan, state.config_options());
+        checked.and_then(|plan| self.placement.iter().try_fold(plan, place)).map_err(|e| report(&e))
     }
 
     /// The operators as EXPLAIN shows them, with their estimated rows.
@@ -274,8 +276,8 @@ mod tests {
     #[test]
     fn physical_rules() {
         let planner = Planner::new().unwrap();
-        let names: Vec<&str> =
-            planner.state.physical_optimizers().iter().map(|rule| rule.name()).collect();
+        let rules = planner.state.physical_optimizers().iter().chain(&planner.placement);
+        let names: Vec<&str> = rules.map(|rule| rule.name()).collect();
         let expected = [
             "reduce_by_semi_joins",
             "build_smaller_sides",
@@ -301,7 +303,6 @@ mod tests {
             "place_projections",
             "PushdownSort",
             "sort_where_order_is_lost",
-            "SanityCheckPlan",
             "push_into_scatter",
             "EnsureCooperative",
             "gather_unions",

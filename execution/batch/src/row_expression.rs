@@ -73,8 +73,9 @@ impl Columnar {
         let fields = columns.iter().map(|(column, ty)| {
             (column.relation.clone(), Arc::new(Field::new(&column.name, ty.arrow(), true)))
         });
-        let schema = DFSchema::new_with_metadata(fields.collect(), Default::default())
-            .map_err(|e| crate::errors::report(&e))?;
+        let schema =
+            DFSchema::new_with_metadata(fields.collect(), arrow::datatypes::Metadata::default())
+                .map_err(|e| crate::errors::report(&e))?;
         let expr = create_physical_expr(expr, &schema, props, &PhysicalPlanningContext::default())
             .map_err(|e| crate::errors::report(&e))?;
         Ok(Self { schema: Arc::clone(schema.inner()), expr })

@@ -55,7 +55,7 @@ impl HttpService for Limited {
 
 fn client(mut options: ClientOptions) -> object_store::Result<HttpClient> {
     // The HTTP client needs a default provider. An error says that the process already has one.
-    _ = rustls::crypto::ring::default_provider().install_default();
+    _ = connector::crypto_provider().install_default();
     // The client refuses an empty set of system certificates, even for a store without TLS.
     if rustls_native_certs::load_native_certs().certs.is_empty() {
         options = options.with_no_system_certificates(true);

@@ -51,7 +51,7 @@ impl CertificateSubject {
     }
 
     fn attributes(&self, oid: ObjectIdentifier) -> impl Iterator<Item = &AttributeTypeAndValue> {
-        self.0.0.iter().flat_map(|part| part.0.iter()).filter(move |found| found.oid == oid)
+        self.0.iter().filter(move |found| found.oid == oid)
     }
 }
 

@@ -116,9 +116,8 @@ impl Session for Client {
             common::tasks::spawn("connection", connection);
             return Ok(client);
         };
-        let tls =
-            MakeTlsConnect::<Socket>::make_tls_connect(&mut MakeRustlsConnect::new(config), &name)
-                .map_err(|error| Failure::Tls(error.to_string()))?;
+        let Ok(tls) =
+            MakeTlsConnect::<Socket>::make_tls_connect(&mut MakeRustlsConnect::new(config), &name);
         // The request for TLS has been sent already.
         login.ssl_mode(SslMode::Require).ssl_negotiation(SslNegotiation::Direct);
         let (client, connection) = login.connect_raw(socket, tls).await?;
@@ -195,7 +194,7 @@ impl Connector {
         let defaults = [
             ("user", "PGUSER", Some(user)),
             ("dbname", "PGDATABASE", Some(database)),
-            ("host", "PGHOST", Some(DEFAULT_HOST).filter(|_| parameters.get("hostaddr").is_none())),
+            ("host", "PGHOST", parameters.get("hostaddr").is_none().then_some(DEFAULT_HOST)),
             ("password", "PGPASSWORD", hosts.iter().find_map(|(_, password)| password.as_deref())),
         ];
         for (key, variable, value) in defaults {

@@ -30,3 +30,4 @@ mod verifier;
 pub use certificate::{CertificateSubject, end_point};
 pub use connect::Connector;
 pub use replication::Replication;
+pub use tls::crypto_provider;

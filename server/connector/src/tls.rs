@@ -75,7 +75,7 @@ impl Tls {
             .into_iter()
             .filter_map(|(minor, version)| allowed.contains(&minor).then_some(version))
             .collect();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let algorithms = provider.signature_verification_algorithms;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
@@ -171,4 +171,10 @@ fn read_all<T: PemObject>(path: &Path) -> Loaded<Vec<T>> {
 
 fn unusable(path: &Path, cause: impl Display) -> String {
     format!("cannot use {}: {cause}", path.display())
+}
+
+/// The cryptography of TLS, for clients and servers.
+#[expect(deprecated, reason = "only a second library of cryptography is post-quantum")]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }

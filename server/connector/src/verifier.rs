@@ -154,17 +154,18 @@ impl Verifier {
 
     /// Whether `certificate` is the self-signed `root`, or one of version 1 that it has issued.
     fn vouches_for(&self, root: &Certificate, certificate: &Certificate) -> bool {
-        let (body, signature) = (&certificate.tbs_certificate, certificate.signature.raw_bytes());
+        let (body, signature) =
+            (certificate.tbs_certificate(), certificate.signature().raw_bytes());
         let has_issued = || {
-            body.version == Version::V1
-                && body.extensions.is_none()
+            body.version() == Version::V1
+                && body.extensions().is_none()
                 && is_authority(root)
                 && is_unconstrained(root)
                 && body
                     .to_der()
                     .is_ok_and(|der| has_signed(root, self.algorithms.all, &der, signature))
         };
-        body.issuer == root.tbs_certificate.subject && (root == certificate || has_issued())
+        body.issuer() == root.tbs_certificate().subject() && (root == certificate || has_issued())
     }
 }
 
@@ -173,7 +174,7 @@ fn parse(der: &[u8]) -> Result<Certificate, CertificateError> {
 }
 
 fn public_key(certificate: &Certificate) -> Option<SubjectPublicKeyInfoDer<'static>> {
-    certificate.tbs_certificate.subject_public_key_info.to_der().ok().map(Into::into)
+    certificate.tbs_certificate().subject_public_key_info().to_der().ok().map(Into::into)
 }
 
 fn has_signed(
@@ -188,29 +189,29 @@ fn has_signed(
 }
 
 fn is_current(certificate: &Certificate, now: UnixTime) -> bool {
-    let validity = certificate.tbs_certificate.validity;
+    let validity = certificate.tbs_certificate().validity();
     let [first, last] =
         [validity.not_before, validity.not_after].map(|time| time.to_unix_duration().as_secs());
     (first..=last).contains(&now.as_secs())
 }
 
 fn is_authority(root: &Certificate) -> bool {
-    let body = &root.tbs_certificate;
-    body.get::<BasicConstraints>().is_ok_and(|found| match found {
+    let body = root.tbs_certificate();
+    body.get_extension::<BasicConstraints>().is_ok_and(|found| match found {
         Some((_, constraints)) => constraints.ca,
-        None => body.issuer == body.subject,
+        None => body.issuer() == body.subject(),
     })
 }
 
 fn is_unconstrained(authority: &Certificate) -> bool {
-    matches!(authority.tbs_certificate.get::<NameConstraints>(), Ok(None))
+    matches!(authority.tbs_certificate().get_extension::<NameConstraints>(), Ok(None))
 }
 
 /// Whether the host's text matches a DNS name, or the common name. That counts only if there is no
 /// alternative name of the host's kind.
 fn has_name(certificate: &Certificate, host: &ServerName<'_>) -> bool {
-    let body = &certificate.tbs_certificate;
-    let Ok(names) = body.get::<SubjectAltName>() else { return false };
+    let body = certificate.tbs_certificate();
+    let Ok(names) = body.get_extension::<SubjectAltName>() else { return false };
     let (text, is_address) = (host.to_str(), matches!(host, ServerName::IpAddress(_)));
     let is_match = |name: &[u8]| match (name.strip_prefix(b"*."), text.split_once('.')) {
         (Some(domain), Some((_, own))) => {
@@ -227,7 +228,7 @@ fn has_name(certificate: &Certificate, host: &ServerName<'_>) -> bool {
             _ => {}
         }
     }
-    let mut attributes = body.subject.0.iter().flat_map(|part| part.0.iter());
+    let mut attributes = body.subject().iter();
     let common_name = attributes.find(|attribute| attribute.oid == COMMON_NAME);
     !has_kind && common_name.is_some_and(|name| is_match(name.value.value()))
 }

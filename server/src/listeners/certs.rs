@@ -127,7 +127,7 @@ fn verify(certificate: &CertificateDer<'_>, authority: &Path) -> Result<(), Fail
     roots.add(CertificateDer::from_pem_file(authority)?)?;
     let verifier = WebPkiClientVerifier::builder_with_provider(
         Arc::new(roots),
-        Arc::new(rustls::crypto::ring::default_provider()),
+        Arc::new(connector::crypto_provider()),
     )
     .build()?;
     verifier.verify_client_cert(certificate, &[], UnixTime::now())?;

@@ -59,8 +59,9 @@ impl Printer<'_> {
                 .types
                 .value_type(Oid(*oid))
                 .map(|ty| self.type_name(ty.without_typmod())),
-            (Datum::Oid(oid), Scalar::Regproc) => Some(self.routine_name(Oid(*oid)))
-                .filter(|_| self.settings.routines.by_oid(Oid(*oid)).is_some()),
+            (Datum::Oid(oid), Scalar::Regproc) => {
+                self.settings.routines.by_oid(Oid(*oid)).map(|_| self.routine_name(Oid(*oid)))
+            }
             (Datum::Oid(oid), Scalar::Regprocedure) => self.routine_signature(Oid(*oid)),
             (Datum::Oid(oid), Scalar::Regoper) => self.operator_symbol(Oid(*oid)),
             (Datum::Oid(oid), Scalar::Regoperator) => self.operator_signature(Oid(*oid)),

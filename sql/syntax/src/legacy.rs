@@ -18,7 +18,6 @@
 //! | `FETCH FIRST '␁(n)' …` | `FETCH FIRST (n) …` |
 //! | `FOR UPDATE OF "␁SHARE".a.b` | `FOR SHARE OF a, b` |
 
-use std::convert::Infallible;
 use std::ops::ControlFlow;
 
 use common::ids::REFERENCE as MARK;
@@ -57,9 +56,9 @@ fn take_arguments(expr: &mut Expr) -> Vec<Expr> {
 }
 
 impl Visitor for Unmarker<'_> {
-    type Break = Infallible;
+    type Break = !;
 
-    fn expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+    fn expr(&mut self, expr: &mut Expr) -> ControlFlow<!> {
         if called(expr) == Some("row value")
             && let Some(row) = take_arguments(expr).pop()
         {
@@ -81,7 +80,7 @@ impl Visitor for Unmarker<'_> {
         walk_expr(self, expr)
     }
 
-    fn query(&mut self, query: &mut Query) -> ControlFlow<Infallible> {
+    fn query(&mut self, query: &mut Query) -> ControlFlow<!> {
         query.locks.iter_mut().for_each(lock);
         let count = query.limit.as_ref().and_then(|limit| marker(limit.as_string()?));
         if let Some(Ok(count)) =
@@ -95,7 +94,7 @@ impl Visitor for Unmarker<'_> {
         walk_query(self, query)
     }
 
-    fn source(&mut self, source: &mut Source) -> ControlFlow<Infallible> {
+    fn source(&mut self, source: &mut Source) -> ControlFlow<!> {
         match &mut source.kind {
             SourceKind::Relation(relation, sample) => {
                 if relation.name.0.len() > 1 && marker(&relation.name.0[0].name) == Some("only") {

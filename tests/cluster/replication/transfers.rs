@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use rand::Rng;
+use rand::RngExt;
 use tests::client::{Client, ClientError};
 use tests::nodes::Nodes;
 

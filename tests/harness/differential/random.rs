@@ -1,10 +1,10 @@
 //! A seeded source of random choices.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// A source of choices. The same seed and the same questions give the same choices.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Random(StdRng);
 
 impl Random {

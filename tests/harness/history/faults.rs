@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use common::clock::{Clock, SystemClock};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use common::clock::{Clock, SystemClock};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{History, Level, Operation, Outcome, Transaction};
 use crate::client::{Address, Client, ClientError, Report};

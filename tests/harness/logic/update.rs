@@ -94,7 +94,7 @@ fn with_results(
 /// A pattern that was written by hand stays: it is there for what may differ.
 fn kept_or_actual(expected: ExpectedError, error: &dyn std::error::Error) -> ExpectedError {
     let is_kept =
-        matches!(expected, ExpectedError::Inline(_)) && expected.is_match(&error.to_string());
+        matches!(expected, ExpectedError::Inline(_)) && expected.is_match(&error.to_string(), None);
     if is_kept { expected } else { expected_error(error) }
 }
 

@@ -12,7 +12,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rand::Rng;
+use rand::RngExt;
 
 /// The first three numbers of the hosts' addresses.
 pub const SUBNET: &str = "10.0.0";

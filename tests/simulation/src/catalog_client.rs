@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use common::ids::{CatalogVersion, GroupId, Oid, Timestamp, WorkerId};
 use parking_lot::Mutex;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use rpc::catalog_api::{
     CatalogApi, Decisions, Heartbeat, LeaseGrant, RegisterRequest, Registration, SequenceAnswer,
     SequenceCall, Undecided, UpdateStream,
@@ -225,22 +225,22 @@ impl CatalogFile {
         Self { state: Arc::clone(&self.state), life: state.life }
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut Vec<u8>) -> io::Result<T>) -> io::Result<T> {
+    fn with<T>(&self, work: impl FnOnce(&mut Vec<u8>) -> io::Result<T>) -> Result<T, BackendError> {
         let mut state = self.state.lock();
         if state.life == self.life {
-            work(&mut state.data)
+            Ok(work(&mut state.data)?)
         } else {
-            Err(io::Error::other("the node is dead"))
+            Err(io::Error::other("the node is dead").into())
         }
     }
 }
 
 impl StorageBackend for CatalogFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.with(|data| Ok(data.len() as u64))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let begin = usize::try_from(offset).map_err(io::Error::other)?;
         self.with(|data| {
             out.copy_from_slice(
@@ -251,7 +251,7 @@ impl StorageBackend for CatalogFile {
         })
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let len = usize::try_from(len).map_err(io::Error::other)?;
         self.with(|data| {
             data.resize(len, 0);
@@ -259,11 +259,11 @@ impl StorageBackend for CatalogFile {
         })
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.with(|_| Ok(()))
     }
 
-    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), BackendError> {
         let begin = usize::try_from(offset).map_err(io::Error::other)?;
         self.with(|data| {
             let end = begin + bytes.len();

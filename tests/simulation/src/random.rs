@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// What goes wrong, and how often. Thousandths (`permille`) are of messages, or of operations of a
 /// disk.

@@ -242,7 +242,7 @@ impl EntryMaker {
         row: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<(usize, bool)> {
-        let (start, mut indexed) = (out.len(), SmallVec::<[Datum; 3]>::new());
+        let (start, mut indexed) = (out.len(), SmallVec::<Datum, 3>::new());
         for &position in self.plain.iter().flatten() {
             let mut reader = RowReader::new(row)?;
             self.read[..position]
@@ -354,7 +354,7 @@ impl EntryMaker {
         );
         let unique = self.write_key(partition, table_key, indexed, &mut key)?;
         let included = self.include.iter().map(|&position| values[position].clone());
-        let fields: SmallVec<[Datum; 2]> =
+        let fields: SmallVec<Datum, 2> =
             std::iter::once(Datum::Bytea(Bytes::copy_from_slice(table_key)))
                 .chain(included)
                 .chain(self.indexed.kept(values)?)

@@ -194,7 +194,7 @@ struct Feed {
 }
 
 impl Feed {
-    async fn run(&self) -> Result<std::convert::Infallible> {
+    async fn run(&self) -> Result<!> {
         let mut sender = Sender::new(Arc::clone(&self.core), self.index, self.storage);
         let saved = match self.core.feeds.get(self.storage) {
             Some(saved) => saved,

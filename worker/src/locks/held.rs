@@ -20,7 +20,7 @@ use crate::error::{Result, WorkerError};
 pub(crate) struct Held {
     table: Arc<LockTable>,
     owner: Owner,
-    ids: SmallVec<[LockId; 4]>,
+    ids: SmallVec<LockId, 4>,
     /// Locks of which the owner wanted more than it had, and what it had.
     raised: Vec<(LockId, ModeSet)>,
     /// The stages of a transaction that have taken some.

@@ -254,7 +254,7 @@ impl Core {
             participant.keep_writing(stage, writing);
             return Ok(state);
         }
-        let partitions: SmallVec<[_; 4]> = writes.iter().map(|part| part.partition.id).collect();
+        let partitions: SmallVec<_, 4> = writes.iter().map(|part| part.partition.id).collect();
         self.await_version(version).await?;
         self.use_partitions(held.owner(), &partitions).await?;
         let state = self.cache.current();
@@ -296,8 +296,7 @@ impl Core {
                 continue;
             }
             writing.wait_for_builds(crate::index::build::OLD_WRITERS_LIMIT).await?;
-            let partitions: SmallVec<[_; 4]> =
-                writes.iter().map(|part| part.partition.id).collect();
+            let partitions: SmallVec<_, 4> = writes.iter().map(|part| part.partition.id).collect();
             if !self.try_use(owner, &partitions) {
                 drop(writing);
                 self.await_use(&partitions).await?;

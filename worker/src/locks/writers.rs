@@ -15,13 +15,13 @@ use catalog::client::CatalogCache;
 use catalog::state::CatalogState;
 use common::ids::{CatalogVersion, RelationId};
 use parking_lot::Mutex;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use crate::error::{Result, WorkerError};
 use crate::locks::Owner;
 
-type Relations = SmallVec<[RelationId; 4]>;
+type Relations = SmallVec<RelationId, 4>;
 
 #[derive(Debug)]
 struct Active {
@@ -175,7 +175,7 @@ impl Writers {
                 Active {
                     version: cache.current().version(),
                     owner,
-                    relations: smallvec![table],
+                    relations: SmallVec::from([table]),
                     guards: 1,
                     work,
                 },

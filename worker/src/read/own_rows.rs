@@ -32,7 +32,7 @@ impl OwnRows {
     pub(super) fn shards<'a>(
         &self,
         entries: impl Iterator<Item = &'a Hit>,
-    ) -> Result<Option<SmallVec<[ShardId; 32]>>> {
+    ) -> Result<Option<SmallVec<ShardId, 32>>> {
         let shard = |entry: &Hit| Ok(self.partition(stored_key(&entry.value)?).map(|it| it.shard));
         entries.map(shard).collect()
     }

@@ -32,13 +32,13 @@ const TRIED_ROWS: usize = 256;
 const BUFFER_BYTES: usize = 16 << 10;
 const FIRST_BYTES: usize = 128;
 
-type KeyBuffer = SmallVec<[u8; 64]>;
+type KeyBuffer = SmallVec<u8, 64>;
 
 /// What one lookup has found, and the shard of each.
 #[derive(Default)]
 struct Hits {
     all: Vec<Hit>,
-    shards: SmallVec<[ShardId; 32]>,
+    shards: SmallVec<ShardId, 32>,
 }
 
 impl Hits {
@@ -61,7 +61,7 @@ impl Core {
         mut request: ReadRequest,
     ) -> Result<ReadResponse> {
         let (relation, context) = (request.relation, request.context);
-        let mut all: SmallVec<[&Span; 8]> = request.lookups.iter().flatten().collect();
+        let mut all: SmallVec<&Span, 8> = request.lookups.iter().flatten().collect();
         let (spans, index) = (all.len(), index_of(request.source));
         all.sort_unstable_by_key(|span| span.partition.id);
         let mut rest = all.as_slice();
@@ -195,7 +195,7 @@ impl Halt {
 struct Copies {
     bytes: Vec<u8>,
     /// Each with the ends of its key and its value.
-    rows: SmallVec<[(Timestamp, usize, usize); 32]>,
+    rows: SmallVec<(Timestamp, usize, usize), 32>,
 }
 
 impl Copies {
@@ -229,7 +229,7 @@ struct Pass<'a> {
     request: &'a ReadRequest,
     engine: &'a Engine,
     at: Timestamp,
-    views: SmallVec<[(ShardId, View); 8]>,
+    views: SmallVec<(ShardId, View), 8>,
     rows_left: usize,
     bytes_left: usize,
 }
@@ -239,11 +239,11 @@ impl Pass<'_> {
         let request = self.request;
         let follows = matches!(request.source, ReadSource::Rows(_));
         let mut found = Vec::with_capacity(request.lookups.len());
-        let (mut hits, mut shards) = (Hits::default(), SmallVec::<[ShardId; 32]>::new());
+        let (mut hits, mut shards) = (Hits::default(), SmallVec::<ShardId, 32>::new());
         for spans in &request.lookups {
             self.lookup(spans, &mut hits)?;
             if follows {
-                shards.extend_from_slice(&hits.shards);
+                shards.extend_from_slice_copy(&hits.shards);
             }
             hits.shards.clear();
             found.push(std::mem::take(&mut hits.all));
@@ -306,9 +306,9 @@ impl Pass<'_> {
         let whole = |key: &[u8]| {
             let mut whole = KeyBuffer::new();
             if index.is_some() {
-                whole.extend_from_slice(&partition_prefix(span.partition.id));
+                whole.extend_from_slice_copy(&partition_prefix(span.partition.id));
             }
-            whole.extend_from_slice(key);
+            whole.extend_from_slice_copy(key);
             whole
         };
         let lo = whole(&span.lo);
@@ -325,7 +325,7 @@ impl Pass<'_> {
             SpanEnd::Before(hi) => Some(whole(hi)),
             SpanEnd::Open => index
                 .and_then(|_| successor(&partition_prefix(span.partition.id)))
-                .map(|hi| KeyBuffer::from_slice(&hi)),
+                .map(|hi| KeyBuffer::from(&hi[..])),
         };
         let range = ScanRange {
             relation: index.unwrap_or(relation),

@@ -71,7 +71,7 @@ struct TransactionResources {
     /// With the stages in which they came.
     writing: Vec<(u32, Writing)>,
     tables: Vec<(u32, AnnouncedTable)>,
-    row_shares: SmallVec<[RowShare; 2]>,
+    row_shares: SmallVec<RowShare, 2>,
     /// By the timestamps of the writes.
     sizes: Vec<(Timestamp, Vec<(PartitionId, SizeChange)>)>,
     /// Of a serializable transaction: what it has written, what was undone included.
@@ -243,7 +243,7 @@ impl Participant {
     }
 
     /// Notes that it uses partitions; answers those that it did not before.
-    pub(crate) fn add_partitions(&self, partitions: &[PartitionId]) -> SmallVec<[PartitionId; 4]> {
+    pub(crate) fn add_partitions(&self, partitions: &[PartitionId]) -> SmallVec<PartitionId, 4> {
         let used = &mut self.resources.lock().partitions;
         partitions.iter().copied().filter(|partition| used.insert(*partition)).collect()
     }

@@ -399,8 +399,7 @@ impl Core {
             };
             let deletes = |part: &&PartitionWrites| part.writes.iter().any(|it| it.row.is_none());
             let deleting = writes.iter().filter(|part| !is_admitted && deletes(part));
-            let deleting: SmallVec<[_; 4]> =
-                deleting.map(|it| (it.relation, it.partition)).collect();
+            let deleting: SmallVec<_, 4> = deleting.map(|it| (it.relation, it.partition)).collect();
             let mut planned = plan(self, state, writes, Some(participant), &mut held, wait).await?;
             // A transaction that held one of these rows may have changed what references them.
             for (relation, partition) in deleting {

@@ -65,7 +65,7 @@ struct Planner {
     /// Rows that are newer than those in storage.
     dependencies: Vec<Dependency>,
     /// For each part.
-    targets: SmallVec<[Arc<Target>; 4]>,
+    targets: SmallVec<Arc<Target>, 4>,
     /// A key is written twice in this request.
     repeats: bool,
     /// Those of its relations in which earlier requests of the transaction have deleted rows.

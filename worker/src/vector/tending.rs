@@ -2,7 +2,6 @@
 //!
 //! All computing happens in short steps on other threads, so the task can be dropped at any time.
 
-use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,7 +112,7 @@ pub(super) async fn run(core: Arc<Core>, graph: Arc<PartitionGraph>) {
 }
 
 impl Tender {
-    async fn run(mut self, links: Option<Vec<u8>>) -> Result<Infallible, End> {
+    async fn run(mut self, links: Option<Vec<u8>>) -> Result<!, End> {
         self.load(links).await?;
         loop {
             let has_worked = self.follow().await? | self.remove_unused().await?;

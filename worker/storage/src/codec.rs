@@ -118,7 +118,7 @@ impl Header {
         }
         let block = &written[HEADER + BLOCK_LENGTH..];
         let may_fit = self.body <= block.len().saturating_mul(EXPANSION_MAX);
-        let body = may_fit.then(|| lz4_flex::decompress(block, self.body))?.ok()?;
+        let body = may_fit.then(|| lz4_flex::block::decompress(block, self.body))?.ok()?;
         (body.len() == self.body).then(|| body.into())
     }
 
@@ -187,7 +187,7 @@ pub(crate) fn large_bytes() -> usize {
 
 /// Compresses a body in its place, if that is worthwhile. Returns the length of the gap, or 0.
 fn compress(body: &mut [u8]) -> usize {
-    let block = (body.len() >= large_bytes()).then(|| lz4_flex::compress(body));
+    let block = (body.len() >= large_bytes()).then(|| lz4_flex::block::compress(body));
     let Some(block) = block.filter(|it| BLOCK_LENGTH + it.len() < body.len() / 8 * 7) else {
         return 0;
     };

@@ -69,7 +69,7 @@ impl DeadRanges {
         let mut end = KeyBuffer::new();
         for Change { relation, key, .. } in changes {
             end.clear();
-            end.extend_from_slice(key);
+            end.extend_from_slice_copy(key);
             end.push(0);
             state.written(*relation, key, &end);
         }

@@ -162,7 +162,7 @@ impl DiskFile for File {
         let Some(bytes) = cached else { return self.read_exact_at(buffer, offset) };
         let mut read = || self.read_exact_at(&mut buffer[bytes..], offset + bytes as u64);
         let take = |left: usize| left.checked_sub(1);
-        if HANDOFFS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_err() {
+        if HANDOFFS.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_err() {
             return read();
         }
         let outcome = tasks::block_here(read);

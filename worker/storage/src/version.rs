@@ -24,7 +24,7 @@ const RELATION: usize = 4;
 const SUFFIX: usize = 8;
 
 /// A key; short ones need no allocation.
-pub(crate) type KeyBuffer = SmallVec<[u8; 96]>;
+pub(crate) type KeyBuffer = SmallVec<u8, 96>;
 
 /// A version's position: relation (big-endian), key, complement of the timestamp (big-endian).
 #[derive(Debug)]
@@ -34,9 +34,9 @@ impl VersionKey {
     /// Encodes a key.
     pub(crate) fn encode(relation: RelationId, key: &[u8], at: Timestamp) -> KeyBuffer {
         let mut out = KeyBuffer::with_capacity(key.len() + RELATION + SUFFIX);
-        out.extend_from_slice(&relation.0.to_be_bytes());
-        out.extend_from_slice(key);
-        out.extend_from_slice(&(!at.0).to_be_bytes());
+        out.extend_from_slice_copy(&relation.0.to_be_bytes());
+        out.extend_from_slice_copy(key);
+        out.extend_from_slice_copy(&(!at.0).to_be_bytes());
         out
     }
 

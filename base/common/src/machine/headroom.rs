@@ -76,7 +76,7 @@ pub fn reserve(bytes: usize) -> Option<Reserved> {
         return Some(Reserved(0));
     }
     let more = |all: usize| all.checked_add(bytes).filter(|all| *all <= RESERVED_MAX.load(Relaxed));
-    RESERVED.fetch_update(Relaxed, Relaxed, more).ok().map(|_| Reserved(bytes))
+    RESERVED.try_update(Relaxed, Relaxed, more).ok().map(|_| Reserved(bytes))
 }
 
 /// Notes that this thread fills so much memory. Returns whether its statement may go on.

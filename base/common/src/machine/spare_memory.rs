@@ -58,7 +58,7 @@ impl Spare {
         let more = |lent: usize| {
             lent.checked_add(bytes).filter(|sum| *sum <= self.offered.load(Ordering::Relaxed))
         };
-        self.lent.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
+        self.lent.try_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
     }
 
     /// Takes back what was lent.

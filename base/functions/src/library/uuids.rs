@@ -55,7 +55,7 @@ fn version_7(args: &Args<'_>) -> Result<Datum, ValueError> {
         micros / 1_000 * STEPS_PER_MILLISECOND + micros % 1_000 * STEPS_PER_MILLISECOND / 1_000;
     let next = |last: i64| now.max(last + 1);
     let (Ok(last) | Err(last)) =
-        LAST.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(next(last)));
+        LAST.try_update(Ordering::Relaxed, Ordering::Relaxed, |last| Some(next(last)));
     let (mut millis, fraction) =
         (next(last) / STEPS_PER_MILLISECOND, next(last) % STEPS_PER_MILLISECOND);
     if args.len() > 0 {

@@ -178,12 +178,12 @@ pub(crate) fn date_template(template: &str) -> Rc<DateTemplate> {
         static CACHE: RefCell<TemplateCache<DateTemplate>> =
             const { RefCell::new(TemplateCache::new()) };
     }
-    let parsed: Result<_, std::convert::Infallible> = CACHE.with_borrow_mut(|cache| {
+    let parsed: Result<_, !> = CACHE.with_borrow_mut(|cache| {
         cache.find(template, |text| Ok(parse(text, KEYWORDS, Kind::Dates)))
     });
     match parsed {
         Ok(parsed) => parsed,
-        Err(never) => match never {},
+        Err(never) => never,
     }
 }
 

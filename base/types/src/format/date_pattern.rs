@@ -4,7 +4,6 @@
 //! fixed width, which slot each field fills, and which fields cannot be read.
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::rc::Rc;
 
 use common::sqlstate::SqlState;
@@ -117,7 +116,7 @@ pub(super) fn steps(template: &str, rules: Rules) -> Rc<Vec<Step>> {
         static CACHES: RefCell<[TemplateCache<Vec<Step>>; 2]> =
             const { RefCell::new([TemplateCache::new(), TemplateCache::new()]) };
     }
-    let compiled = |text: &str| Ok::<_, Infallible>(compile(&date_template(text), rules));
+    let compiled = |text: &str| Ok::<_, !>(compile(&date_template(text), rules));
     let Ok(steps) =
         CACHES.with_borrow_mut(|caches| caches[rules as usize].find(template, compiled));
     steps

@@ -174,7 +174,7 @@ pub fn headline(analyzer: &Analyzer, text: &str, query: &Query, options: &Option
     let Some(last) = tokens.len().checked_sub(1) else { return String::new() };
     let text = Text { tokens, words_before, options };
     let mut spans = match options.fragments_max {
-        0 if options.highlights_all => vec![0..=last],
+        0 if options.highlights_all => std::iter::once(0..=last).collect(),
         0 => text.best_excerpt(query).into_iter().collect(),
         _ => text.best_fragments(query),
     };

@@ -69,12 +69,11 @@ fn of_bytes(bytes: &[u8], seed: Seed) -> u64 {
     let word =
         |bytes: &[u8]| bytes.iter().rev().fold(0_u32, |word, byte| word << 8 | u32::from(*byte));
     let mut state = State::new(bytes.len(), seed);
-    let mut chunks = bytes.chunks_exact(12);
-    for chunk in &mut chunks {
+    let (chunks, rest) = bytes.as_chunks::<12>();
+    for chunk in chunks {
         state.add([word(&chunk[..4]), word(&chunk[4..8]), word(&chunk[8..])]);
         state.mix();
     }
-    let rest = chunks.remainder();
     let part = |from: usize| word(&rest[from.min(rest.len())..rest.len().min(from + 4)]);
     // The last word's lowest byte is the length's.
     state.add([part(0), part(4), part(8) << 8]);

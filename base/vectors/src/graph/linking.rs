@@ -34,7 +34,7 @@ impl Graph {
         chosen.iter().rev().for_each(|(layer, other)| self.link_back(*other, *layer, id));
         self.linked.fetch_add(1, Relaxed);
         let is_higher = |entry| point.fingerprint < self.node(entry).point.fingerprint;
-        _ = self.entry.fetch_update(Relaxed, Relaxed, |entry| is_higher(entry).then_some(id));
+        _ = self.entry.try_update(Relaxed, Relaxed, |entry| is_higher(entry).then_some(id));
     }
 
     /// Gives an [unreachable](Self::unreachable) node a link from the nearest one that has room.

@@ -6,7 +6,6 @@
 //! another is waiting for disks, however slow they are.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -29,6 +28,7 @@ use crate::network::{ANSWER_WAIT, Message};
 use crate::promise::Refusal;
 use crate::raft::{LeaderId, Types, Vote, is_majority};
 use crate::timing::{PROMISE_MIN, STALL, SYNC_MAX, campaign_delay};
+use crate::wire::Candidacy;
 
 /// A replica with a damaged copy campaigns this much later, so that an intact one wins if it can.
 const DAMAGED_DELAY: Duration = Duration::from_secs(1);
@@ -50,11 +50,11 @@ impl Replica {
                 Some(())
             };
             let acting = async {
-                let Some(leader) = role else { return self.campaign().await };
+                let Some(leader) = role else { self.campaign().await };
                 tokio::select! {
                     biased;
                     () = self.send_heartbeats(leader) => {}
-                    never = self.give_way_when_blocked() => match never {},
+                    never = self.give_way_when_blocked() => never,
                 }
                 self.links.contacts.send_replace(Contacts::default());
                 std::future::pending().await
@@ -62,7 +62,7 @@ impl Replica {
             let changed = tokio::select! {
                 biased;
                 changed = changed => changed,
-                never = Box::pin(acting) => match never {},
+                never = Box::pin(acting) => never,
             };
             self.links.contacts.send_replace(Contacts::default());
             if changed.is_none() {
@@ -79,7 +79,7 @@ impl Replica {
     }
 
     /// Polls overlap: a silent voter must not delay the next one, nor a distant one miss them all.
-    async fn campaign(self: &Arc<Self>) -> Infallible {
+    async fn campaign(self: &Arc<Self>) -> ! {
         let mut polls = FuturesUnordered::new();
         loop {
             let handicap = match self.damage() {
@@ -137,8 +137,9 @@ impl Replica {
     async fn poll(&self) -> bool {
         let (members, own) =
             (self.metrics(|now| Arc::clone(&now.membership_config)), self.key.id.0);
-        let message =
-            &Message::PreVote(VoteRequest::new(Vote::new(u64::MAX, own), self.log.last_id()));
+        let message = &Message::PreVote(
+            VoteRequest::new(Vote::new(u64::MAX, own), self.log.last_id()).into(),
+        );
         let (voters, mut answers) = (Vec::from_iter(members.voter_ids()), FuturesUnordered::new());
         for id in voters {
             let Some(peer) = members.get_node(&id).filter(|_| id != own) else { continue };
@@ -155,7 +156,7 @@ impl Replica {
         true
     }
 
-    pub(super) fn answer_poll(&self, request: &VoteRequest<Types>) -> VoteResponse<Types> {
+    pub(super) fn answer_poll(&self, request: &Candidacy) -> VoteResponse<Types> {
         let last = self.log.last_id();
         let is_granted = request.last_log_id >= last && self.is_vacant_since(Instant::now());
         VoteResponse::new(self.metrics(|now| now.vote), last, is_granted)
@@ -163,14 +164,18 @@ impl Replica {
 
     pub(super) async fn answer_vote(
         self: &Arc<Self>,
-        request: VoteRequest<Types>,
+        request: Candidacy,
     ) -> Result<VoteResponse<Types>, Report> {
         let transfer = request.leadership_transfer.then_some(request.vote.leader_id.term);
-        // The flag makes Raft disregard its own lease, which the promise replaces.
-        let request = VoteRequest { leadership_transfer: true, ..request };
-        self.ballot(transfer, |raft| async move { raft.vote(request).await })
-            .await?
-            .map_err(stopped)
+        let cast = |raft: Raft| async move {
+            // A handover by its own leader makes Raft disregard its lease, which the promise
+            // replaces.
+            let own = raft.with_raft_state(|state| *state.vote_ref()).await.map_err(stopped)?;
+            let Candidacy { vote, last_log_id, .. } = request;
+            let request = VoteRequest { vote, last_log_id, leadership_transfer_from: Some(own) };
+            raft.vote(request).await.map_err(stopped)
+        };
+        self.ballot(transfer, cast).await?
     }
 
     pub(super) async fn answer_transfer(

@@ -166,7 +166,7 @@ impl Replica {
             return Some(ChangeMembers::ReplaceAllVoters(voters));
         }
         let unwanted: BTreeSet<u64> = membership
-            .learner_ids()
+            .non_write_voter_ids()
             .filter(|id| !voters.contains(id) && !readers.contains_key(&ReplicaId(*id)))
             .collect();
         (!unwanted.is_empty()).then_some(ChangeMembers::RemoveNodes(unwanted))

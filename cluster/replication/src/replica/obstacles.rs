@@ -11,7 +11,6 @@
 //! could lead. And a replica that has given way rests, each time for longer, so the leadership
 //! cannot keep going round.
 
-use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -156,7 +155,7 @@ impl Replica {
     }
 
     /// Runs for as long as Raft has this replica as the leader, also while it does not serve.
-    pub(super) async fn give_way_when_blocked(&self) -> Infallible {
+    pub(super) async fn give_way_when_blocked(&self) -> ! {
         let mut replaceable_since = None;
         self.vigil.lock().leads_since = Some(Instant::now());
         loop {

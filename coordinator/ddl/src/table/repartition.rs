@@ -201,7 +201,7 @@ async fn repartition(
     let hashed = PartitionClause::plain(Method::Hash, vec![String::new()]);
     let wish = partition_options(
         &given,
-        clause.or(Some(&hashed).filter(|_| value(&given, COLOCATE_WITH).is_none())),
+        clause.or(value(&given, COLOCATE_WITH).is_none().then_some(&hashed)),
         &context,
     )?;
     let (partitioning, template) = layout(session, &context, old, (clause, &wish)).await?;

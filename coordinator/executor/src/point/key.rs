@@ -155,7 +155,7 @@ impl Planner<'_> {
 impl PointKey {
     /// The encoded key; `None` when a part of it is NULL or out of range: then no row matches.
     pub(super) fn encode(&self, parameters: &[Datum]) -> Result<Option<Bytes>, Report> {
-        let mut values = SmallVec::<[Datum; 3]>::new();
+        let mut values = SmallVec::<Datum, 3>::new();
         for part in &self.key {
             let value = part.evaluate(parameters)?;
             if value.is_null() {

@@ -152,7 +152,7 @@ pub fn check_condition(
     let mut found = None;
     let Ok(()) = bound.statement.clone().for_each_plan(&mut |plan: &mut logical::LogicalQuery| {
         plan.query().has_part(|part| find(state, part, &mut found));
-        Ok::<_, std::convert::Infallible>(())
+        Ok::<_, !>(())
     });
     if let Some(function) = found {
         return Err(refusal(&function, &format!("the condition of trigger \"{trigger}\"")));

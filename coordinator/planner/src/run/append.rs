@@ -150,8 +150,7 @@ impl Run<'_> {
         let is_merged = !append.keys.is_empty()
             || state.0.front().is_some_and(|open| open.cursor.seeds.len() > 1);
         let count = state.0.len().min(if is_merged { usize::MAX } else { 1 });
-        for at in 0..count {
-            let open = &mut state.0[at];
+        for open in state.0.iter_mut().take(count) {
             let branch = &append.branches[open.number];
             if open.head.len() == 0
                 && let Some(frame) = self.pull(&branch.body, &mut open.cursor).await?

@@ -110,7 +110,7 @@ impl Run<'_> {
     ) -> Result<Lookups, Stop> {
         let (catalog, relation) = (self.execution.reader.catalog, path.structure.partitioned_by);
         let partitions = catalog.routes(relation).ok_or(Stop::Unsuited)?;
-        let mut values = SmallVec::<[_; 4]>::new();
+        let mut values = SmallVec::<_, 4>::new();
         for operand in &path.operands {
             values.push(match operand.of_row() {
                 Some(_) => Cow::Owned(Datum::Null),
@@ -178,7 +178,7 @@ impl Run<'_> {
             [only] if path.structure.searched.is_none() => ranges.only_prefix(only),
             _ => None,
         };
-        let all: SmallVec<[KeyRange; 1]> = match only {
+        let all: SmallVec<KeyRange, 1> = match only {
             Some(key) if path.is_by_key => return Ok(vec![of_key(key)]),
             Some(prefix) => [KeyRange::owned_prefix(prefix)].into(),
             None if path.is_by_key => {
@@ -245,11 +245,11 @@ fn wanted_partitions(
     path: &Path,
     ranges: Ranges<'_>,
     bounds: &Bounds,
-) -> Result<SmallVec<[usize; 16]>, NoRanges> {
+) -> Result<SmallVec<usize, 16>, NoRanges> {
     let Some(keys) = &path.partitions else { return Ok((0..bounds.len()).collect()) };
     let mut all = Vec::new();
     ranges.add(keys, false, &mut all)?;
-    let mut positions: SmallVec<[usize; 16]> =
+    let mut positions: SmallVec<usize, 16> =
         all.iter().flat_map(|range| bounds.overlapping(range)).collect();
     positions.sort_unstable();
     positions.dedup();

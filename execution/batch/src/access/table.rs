@@ -108,7 +108,7 @@ impl TableProvider for PartitaTable {
     async fn scan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
@@ -122,7 +122,7 @@ impl TableProvider for PartitaTable {
             ))
         })?;
         let wanted: Vec<usize> =
-            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+            projection.map_or_else(|| (0..self.schema.fields().len()).collect(), <[usize]>::to_vec);
         let schema = Arc::new(self.schema.project(&wanted)?);
         let columns: Vec<ScanColumn> = wanted.iter().map(|at| self.scan_column(*at)).collect();
         let constraints = Constraints::of(filters, |name| self.type_of(name));

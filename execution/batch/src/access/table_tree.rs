@@ -132,7 +132,7 @@ impl TableProvider for TableTree {
     async fn scan(
         &self,
         state: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         filters: &[Expr],
         limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
@@ -147,7 +147,7 @@ impl TableProvider for TableTree {
         })?;
         refuse_older_snapshot(&statement.reader(), &table)?;
         let wanted: Vec<usize> =
-            projection.cloned().unwrap_or_else(|| (0..self.schema.fields().len()).collect());
+            projection.map_or_else(|| (0..self.schema.fields().len()).collect(), <[usize]>::to_vec);
         let known = Constraints::of(filters, |name| self.type_of(name));
         let temporary_schema = statement.settings.temporary_schema.as_deref();
         let members =

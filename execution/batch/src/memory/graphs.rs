@@ -30,7 +30,7 @@ impl GraphMemory {
     fn resize(&mut self, bytes: usize) -> bool {
         let (size, most) = (self.0.size(), BUDGET.load().bytes / 2);
         let resized = |held: usize| Some(held - size + bytes).filter(|it| *it <= most.max(held));
-        if HELD.fetch_update(Relaxed, Relaxed, resized).is_err() {
+        if HELD.try_update(Relaxed, Relaxed, resized).is_err() {
             return false;
         }
         self.0.resize(bytes).inspect_err(|_| _ = HELD.fetch_sub(bytes - size, Relaxed)).is_ok()

@@ -18,11 +18,12 @@ use datafusion::optimizer::push_down_limit::PushDownLimit;
 use datafusion::optimizer::single_distinct_to_groupby::SingleDistinctToGroupBy;
 use datafusion::optimizer::{Analyzer, Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::ensure_coop::EnsureCooperative;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
-use datafusion::physical_optimizer::sanity_checker::SanityCheckPlan;
 
 use crate::distributed::checkpoints::AddCheckpoints;
 use crate::distributed::pushdown::{Colocate, PushIntoScatter};
+use crate::exec::batch_limits::LimitBatches;
 use crate::exec::gather::GatherUnions;
 use crate::optimizer::build_sides::BuildSmallerSides;
 use crate::optimizer::equivalences::ForgetEquivalences;
@@ -34,7 +35,7 @@ use crate::optimizer::simplify::Simplify;
 use crate::optimizer::sort_order::{KeepWrittenSorts, SortWhereOrderIsLost};
 
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
-type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
+pub(crate) type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 
 /// The analyzer. It needs no type coercion, because the compiler has cast everything.
 pub(crate) fn analyzer() -> Analyzer {
@@ -69,12 +70,14 @@ pub(crate) fn logical() -> Vec<LogicalRule> {
 }
 
 /// The physical rules. Co-located operators are combined before DataFusion's rules run; other
-/// operators move into fragments once the exchanges are placed.
+/// operators move into fragments in [`placement`], once the exchanges are placed.
 pub(crate) fn physical() -> Result<Vec<PhysicalRule>, Report> {
     let mut rules: Vec<PhysicalRule> =
         vec![Arc::new(ReduceBySemiJoins), Arc::new(BuildSmallerSides), Arc::new(Colocate)];
     rules.extend(PhysicalOptimizer::new().rules);
     let mut list: RuleList<PhysicalRule> = RuleList { rules, name_of: |rule| rule.name() };
+    // It rewrites only joins with a constant row, and is not checked against PostgreSQL.
+    list.remove("EliminateConstantJoin")?;
     // Filters are placed already, and none of our scans absorbs one.
     list.remove("FilterPushdown")?;
     list.remove("FilterPushdown(Post)")?;
@@ -89,23 +92,23 @@ pub(crate) fn physical() -> Result<Vec<PhysicalRule>, Report> {
     let [first, second] = list.positions("ProjectionPushdown")?;
     list.rules[first] = Arc::new(PushProjections);
     list.rules[second] = Arc::new(PlaceProjections);
-    // It runs earlier; see below.
-    list.remove("SanityCheckPlan")?;
-    list.replace("EnsureCooperative", |rule| {
-        vec![
-            // Projections have moved since its first run, and report other properties of their
-            // columns.
-            Arc::new(SortWhereOrderIsLost),
-            // After this, operators only change position: orderings still hold, though less may be
-            // known about them.
-            Arc::new(SanityCheckPlan::new()),
-            Arc::new(PushIntoScatter),
-            rule,
-        ]
-    })?;
-    list.rules.push(Arc::new(GatherUnions));
-    list.rules.push(Arc::new(AddCheckpoints));
+    // It is among the rules of `placement`.
+    list.remove("EnsureCooperative")?;
+    // Projections have moved since its first run, and report other properties of their columns.
+    list.rules.push(Arc::new(SortWhereOrderIsLost));
     Ok(list.rules)
+}
+
+/// The rules that follow DataFusion's check of orderings and distributions. They only move and
+/// wrap operators: orderings still hold, though less may be known about them.
+pub(crate) fn placement() -> Vec<PhysicalRule> {
+    vec![
+        Arc::new(PushIntoScatter),
+        Arc::new(EnsureCooperative::new()),
+        Arc::new(GatherUnions),
+        Arc::new(AddCheckpoints),
+        Arc::new(LimitBatches),
+    ]
 }
 
 /// A list of rules that is edited by name.

@@ -72,7 +72,7 @@ impl TableStatistics {
                 readers.iter_mut().map(|readers| next_value(readers, column, missing)).collect();
             // A column that was added by a transaction which has rolled back may not fit the rows.
             let Ok(values) = values else { break };
-            let values = Some(values).filter(|_| is_described);
+            let values = is_described.then_some(values);
             all.sample.push(values.as_ref().and_then(|values| {
                 array_from(column.ty, values.iter().take(KEPT_ROWS).map(|(value, _)| value)).ok()
             }));

@@ -17,7 +17,6 @@
 //!
 //! So a rollback knows which side has the newer rows, and never copies from another database.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -69,7 +68,7 @@ impl Hold {
         }
     }
 
-    async fn keep_alive(&self) -> Result<Infallible> {
+    async fn keep_alive(&self) -> Result<!> {
         loop {
             self.0.execute("SELECT 1").await?;
             tokio::time::sleep(HEARTBEAT_PAUSE).await;

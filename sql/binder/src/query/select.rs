@@ -43,7 +43,7 @@ impl Binder<'_> {
         let order = order.collect::<Result<_>>()?;
         let on =
             written.distinct.iter().flatten().map(|it| self.key(it, "DISTINCT ON", &mut list, env));
-        let distinct = Some(on.collect::<Result<Vec<_>>>()?).filter(|_| written.distinct.is_some());
+        let distinct = written.distinct.is_some().then_some(on.collect::<Result<Vec<_>>>()?);
         let group_by = self.group_items(&written.group_by, &mut list, env)?;
         let (mut outputs, has_distinct_groups) = (list.outputs, written.has_distinct_groups);
         if place != Place::Operand || distinct.as_ref().is_some_and(Vec::is_empty) {

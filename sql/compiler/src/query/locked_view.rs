@@ -40,14 +40,14 @@ impl Compiler<'_> {
         self.locked_items.replace(items);
         let (relation, tables) = compiled?;
         let (plan, mut table, values) = self.view_rows(info, view, relation)?;
-        let row = |(relation, values): (Oid, &[TypedExpr])| InnerRow {
+        let row = |(relation, values): (Oid, &[TypedExpr; ROW_IDENTITY])| InnerRow {
             relation,
-            identity: std::array::from_fn(|at| values[at].clone()),
+            identity: values.clone(),
             changed: None,
             is_optional: false,
         };
         let identities = &values[values.len() - ROW_IDENTITY * tables.len()..];
-        let rows = tables.into_iter().zip(identities.chunks_exact(ROW_IDENTITY));
+        let rows = tables.into_iter().zip(identities.as_chunks().0);
         table.inner_rows = Some(rows.map(row).collect());
         Ok(Some((plan, table)))
     }

@@ -126,7 +126,7 @@ impl TableProvider for SeriesTable {
     async fn scan(
         &self,
         _: &dyn Session,
-        projection: Option<&Vec<usize>>,
+        projection: Option<&[usize]>,
         _: &[Expr],
         _: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
@@ -136,7 +136,7 @@ impl TableProvider for SeriesTable {
             Arc::clone(&self.schema),
             vec![Arc::new(RwLock::new(generator))],
         )?;
-        Ok(Arc::new(operator.with_projection(projection.cloned())))
+        Ok(Arc::new(operator.with_projection(projection.map(<[usize]>::to_vec))))
     }
 }
 

@@ -445,6 +445,6 @@ pub fn try_change<E>(
 pub fn change(tree: &mut impl changing::Node, mut change: impl FnMut(&mut Expr)) {
     let Ok(()) = try_change(tree, |expr| {
         change(expr);
-        Ok::<_, std::convert::Infallible>(())
+        Ok::<_, !>(())
     });
 }

@@ -94,7 +94,7 @@ async fn transfer(
     address: Address,
     rows: u32,
     committed: &AtomicU64,
-) -> Result<std::convert::Infallible, String> {
+) -> Result<!, String> {
     let connection = Connection::open(cluster, address, &[]).map_err(|error| error.to_string())?;
     loop {
         let mut ids = [(); 2].map(|()| cluster.network.random.below(rows.into()));

@@ -28,7 +28,7 @@ impl BaseFiles {
                 loader.add_metadata(key.into(), value.into());
             }
             // Nothing else uses the old store, so this read may outlive its call.
-            let mut versions = old.read(VERSIONS, |table| table.range::<&[u8]>(..))?;
+            let mut versions = old.read(VERSIONS, |table| table.range_owned(..))?;
             while let Some((position, content)) =
                 guarded(|| versions.next().transpose().map_err(StorageError::base(&old.path)))?
             {

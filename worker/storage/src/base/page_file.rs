@@ -34,7 +34,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use super::header::{self, Header, Owner, REDB_HEADER};
 use super::pace::Pace;
@@ -493,31 +493,35 @@ impl PageFile {
 pub(super) struct Backend(pub(super) Arc<PageFile>, pub(super) Arc<OnceLock<String>>);
 
 impl StorageBackend for Backend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.0.state.read().header.len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.0.check_open()?;
         self.0.read(offset, out).map_err(|error| {
             self.1.get_or_init(|| error.to_string());
             let error = unwind::leave(error);
             let _writing = self.0.writing.lock();
             self.0.fail("read", io::Error::other(error.to_string()));
-            io::Error::other(error)
+            io::Error::other(error).into()
         })
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.check_open().map(|()| self.0.set_len(len))
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.check_open().map(|()| self.0.sync())
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.0.check_open()?;
-        self.0.write(offset, data)
+        self.0.set_len(len);
+        Ok(())
+    }
+
+    fn sync_data(&self) -> Result<(), BackendError> {
+        self.0.check_open()?;
+        self.0.sync();
+        Ok(())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        self.0.check_open()?;
+        Ok(self.0.write(offset, data)?)
     }
 }

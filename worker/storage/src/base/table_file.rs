@@ -93,7 +93,7 @@ impl OnDisk {
     /// The operating system would read ahead across the file's sections, and after reads by key.
     fn keep(&self, file: Arc<dyn DiskFile>) {
         let take = |left: u64| left.checked_sub(1);
-        if DESCRIPTORS_LEFT.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
+        if DESCRIPTORS_LEFT.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok() {
             file.stop_reading_ahead();
             self.kept.get_or_init(|| file);
         }

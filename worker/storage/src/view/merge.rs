@@ -18,7 +18,7 @@ use crate::version::{KeyBuffer, compare_keys};
 pub(super) struct Merge<'a> {
     range: ScanRange<'a>,
     /// The newest layer first.
-    streams: SmallVec<[Stream<'a>; 3]>,
+    streams: SmallVec<Stream<'a>, 3>,
     /// What the memtables hide of the layers below them.
     drops: Vec<Dropped>,
     key: KeyBuffer,
@@ -114,7 +114,7 @@ impl<'a> Merge<'a> {
         });
         let has_more = first.is_some();
         key.clear();
-        key.extend_from_slice(first.unwrap_or_default());
+        key.extend_from_slice_copy(first.unwrap_or_default());
         match streams {
             [only] => only.has_key = has_more,
             _ => streams.iter_mut().for_each(|stream| stream.has_key = stream.key() == Some(key)),
@@ -177,7 +177,7 @@ impl<'a> Merge<'a> {
         };
         owner.run(bound, look)?;
         key.clear();
-        key.extend_from_slice(owner.key().unwrap_or_default());
+        key.extend_from_slice_copy(owner.key().unwrap_or_default());
         ControlFlow::Continue(())
     }
 }

@@ -216,7 +216,7 @@ impl<'a> Stream<'a> {
         let key = self.leaf.versions.key(self.index);
         self.is_valid = compare_keys(key, range.lo).is_ge();
         if self.is_valid && (self.index == 0 || self.leaf.versions.repeats_key(self.index)) {
-            let key = KeyBuffer::from_slice(key);
+            let key = KeyBuffer::from(key);
             self.seek(range, Position::of(&key))?;
             // Its range may have been dropped meanwhile.
             if self.key() != Some(&key) {

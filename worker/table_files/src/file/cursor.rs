@@ -56,7 +56,7 @@ impl FileCursor {
     /// At the first version at or after a position, if there is one.
     pub(crate) fn at(file: &Arc<File>, at: Position<'_>, access: Access) -> Result<Option<Self>> {
         let (cursor, is_before) = Self::near(file, at, access)?;
-        Ok(Some(cursor).filter(|_| !is_before))
+        Ok((!is_before).then_some(cursor))
     }
 
     /// At the last version before a position, if there is one.

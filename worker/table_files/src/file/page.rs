@@ -68,7 +68,7 @@ impl Sections {
         }
         let out = &mut self.bytes[section as usize];
         let start = out.len();
-        let compressed = (section != Section::Filter).then(|| lz4_flex::compress(&contents));
+        let compressed = (section != Section::Filter).then(|| lz4_flex::block::compress(&contents));
         if let Some(compressed) = compressed.filter(|it| it.len() < contents.len() / 8 * 7) {
             put_count(contents.len(), out);
             out.extend_from_slice(&compressed);
@@ -208,7 +208,7 @@ impl Footer {
                 let compressed = stored.slice_ref(compressed);
                 let mut input = Input::new(&compressed);
                 let len = input.count(compressed.len().saturating_mul(EXPANSION_MAX))?;
-                let contents = lz4_flex::decompress(input.rest(), len).ok();
+                let contents = lz4_flex::block::decompress(input.rest(), len).ok();
                 let contents = contents.filter(|contents| contents.len() == len);
                 contents.map(Bytes::from).ok_or(FileError::Malformed("a page does not expand"))
             }

@@ -8,7 +8,7 @@ use common::row::RowReader;
 use common::types::{Scalar, SqlType};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use table_files::{
     Access, ColumnBounds, File, FileOptions, KeySpan, PlainRows, Projection, Runs, Width,
 };

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use common::error::SqlError;
 use common::sqlstate::SqlState;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use table_files::{Access, File, FileError, FileId, KeySpan, PageCache, fuzzing};
 
 use crate::files::sample;

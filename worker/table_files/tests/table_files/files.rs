@@ -10,7 +10,7 @@ use common::ids::{Timestamp, TransactionId};
 use common::types::{Scalar, SqlType};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use table_files::{
     Access, File, FileOptions, FileSummary, FileWriter, KeyPart, KeyParts, KeySpan, PageCache,
     Runs, Shape, Stamp, Width,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use common::ids::Timestamp;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use table_files::{
     Access, Chores, Fate, FileOptions, FileWriter, KeySpan, Merge, MergePolicy, PageCache,
     Retention, Runs, Stamp, Version,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use common::ids::{Timestamp, TransactionId};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use table_files::{
     Access, Chores, Fate, FileOptions, FileWriter, KeyPart, KeyParts, KeySpan, Merge, MergePolicy,
     PageCache, Retention, Runs, Shape, Stamp, Version,
@@ -237,7 +237,7 @@ impl World {
         let Some(tag) = stamp.tag else { return Some(stamp.written).filter(|it| *it <= at) };
         match fate_in(&self.transactions, tag, stamp.written) {
             Fate::Committed(committed) => Some(committed).filter(|it| *it <= at),
-            Fate::Undecided => Some(stamp.written).filter(|_| own == Some(tag)),
+            Fate::Undecided => (own == Some(tag)).then_some(stamp.written),
             Fate::Aborted => None,
         }
     }

@@ -11,7 +11,7 @@ use common::ids::Timestamp;
 use common::numeric::Numeric;
 use common::row::{encode_row, stamp};
 use common::types::{Scalar, SqlType};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use table_files::{

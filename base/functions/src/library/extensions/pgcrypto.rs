@@ -7,7 +7,7 @@ use common::sqlstate::SqlState;
 use common::tasks::interrupt;
 use hmac::digest::block_api::EagerHash;
 use hmac::{Hmac, KeyInit, Mac};
-use rand::RngCore;
+use rand::Rng;
 use rand::seq::IndexedRandom;
 use sha2::Digest;
 use types::error::ValueError;

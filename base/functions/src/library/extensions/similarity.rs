@@ -218,7 +218,7 @@ fn metaphone(args: &Args<'_>) -> Value {
         ),
         length => match in_ascii(word).trim_start_matches(|c: char| !c.is_ascii_alphabetic()) {
             "" => text(""),
-            word => text(Metaphone::new(length).encode(word)),
+            word => text(Metaphone::new(Some(length)).encode(word)),
         },
     }
 }

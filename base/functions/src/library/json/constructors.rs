@@ -146,7 +146,7 @@ fn object_of_pairs(args: &Args<'_>) -> Result<Datum, ValueError> {
         [_, _] => return fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "array must have two columns"),
         _ => return fail(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts"),
     }
-    object(args, entries.chunks_exact(2).map(|pair| (&pair[0], &pair[1])))
+    object(args, entries.as_chunks().0.iter().map(|[key, value]| (key, value)))
 }
 
 /// `json_object(keys, values)`.

@@ -45,7 +45,7 @@ impl Few<'_> {
             rows_max: ROWS_MAX,
             drops_ties: true,
         };
-        let (mut answers, mut operands) = (SmallVec::<[Answers; 1]>::new(), own.values.as_slice());
+        let (mut answers, mut operands) = (SmallVec::<Answers, 1>::new(), own.values.as_slice());
         for (at, path) in read.paths.iter().enumerate() {
             let value_of = |row, at: usize| self.value(&operands[at].0, input.row(row));
             let Lookups { distinct, of_row, .. } =
@@ -55,7 +55,7 @@ impl Few<'_> {
             answers
                 .push((self.run.fetch(read, path, (distinct, &[]), amount, true).await?, of_row));
         }
-        let mut comparisons = SmallVec::<[_; 2]>::new();
+        let mut comparisons = SmallVec::<_, 2>::new();
         for comparison in &own.comparisons {
             comparisons.push(comparison.bind(&self.run.execution.arguments)?);
         }
