@@ -248,6 +248,6 @@ pub fn folded(text: &str) -> String {
     if text.is_ascii() {
         text.to_ascii_lowercase()
     } else {
-        text.chars().map(|c| c.to_lowercase().next().unwrap_or(c)).collect()
+        text.chars().map(crate::unicode::lower).collect()
     }
 }

@@ -33,6 +33,7 @@ pub mod sqlstate;
 pub mod tasks;
 pub mod type_aliases;
 pub mod types;
+pub mod unicode;
 pub mod user_types;
 pub mod vectors;
 pub mod version;

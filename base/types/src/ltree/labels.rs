@@ -4,6 +4,7 @@ use std::fmt;
 
 use common::sqlstate::SqlState;
 use common::tasks::interrupt;
+use common::unicode::is_letter;
 
 use crate::error::ValueError;
 use crate::text::letters::Letters;
@@ -41,8 +42,7 @@ pub(super) fn syntax_error(type_name: &str, text: &str, rest: &str) -> ValueErro
 
 fn split_label(text: &str) -> (&str, &str) {
     text.split_at(
-        text.find(|c: char| !c.is_alphabetic() && !c.is_ascii_digit() && c != '_')
-            .unwrap_or(text.len()),
+        text.find(|c: char| !is_letter(c) && !c.is_ascii_digit() && c != '_').unwrap_or(text.len()),
     )
 }
 

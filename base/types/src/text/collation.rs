@@ -206,9 +206,11 @@ mod tests {
     /// After an update of these crates, raise the version unless no sort key has changed.
     #[test]
     fn the_collator_version_follows_icu() {
-        let (lock, releases) = (include_str!("../../../../Cargo.lock"), ["2.4.0"]);
-        let release = releases[common::collations::COLLATOR_VERSION as usize - 1];
-        for name in ["icu_collator", "icu_collator_data", "icu_normalizer_data"] {
+        let lock = include_str!("../../../../Cargo.lock");
+        let releases = [["2.4.1", "2.4.0", "2.4.0"]];
+        let releases = releases[common::collations::COLLATOR_VERSION as usize - 1];
+        let names = ["icu_collator", "icu_collator_data", "icu_normalizer_data"];
+        for (name, release) in names.into_iter().zip(releases) {
             assert!(lock.contains(&format!("\"{name}\"\nversion = \"{release}\"")), "{name}");
         }
     }

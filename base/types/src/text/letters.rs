@@ -1,6 +1,7 @@
 //! Small and capital letters, without a language's rules.
 
 use common::tasks::interrupt;
+use common::unicode::is_letter;
 use icu_casemap::CaseMapper;
 
 /// Which characters are letters.
@@ -48,10 +49,8 @@ impl Letters {
     pub fn initcap(self, text: &str) -> String {
         let mut inside = false;
         let changed = |c: char| {
-            if std::mem::replace(
-                &mut inside,
-                self.knows(c) && (c.is_alphabetic() || c.is_ascii_digit()),
-            ) {
+            if std::mem::replace(&mut inside, self.knows(c) && (is_letter(c) || c.is_ascii_digit()))
+            {
                 self.lower(c)
             } else {
                 self.upper(c)

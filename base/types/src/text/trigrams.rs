@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use common::tasks::interrupt;
+use common::unicode::is_letter;
 
 use crate::text::letters::{Letters, characters};
 
@@ -11,7 +12,7 @@ use crate::text::letters::{Letters, characters};
 pub type Trigram = [char; 3];
 
 fn is_word_character(c: char) -> bool {
-    c.is_alphabetic() || c.is_ascii_digit()
+    is_letter(c) || c.is_ascii_digit()
 }
 
 /// The trigrams of the words among some characters, in order. `None` is a wildcard, at which a word

@@ -6,6 +6,7 @@
 
 use common::sqlstate::SqlState;
 use common::tasks::interrupt;
+use common::unicode::is_letter_or_number;
 
 use crate::error::ValueError;
 use crate::text_search::configurations::{Analyzed, Analyzer};
@@ -238,6 +239,6 @@ pub fn of_web_search(analyzer: &Analyzer, text: &str) -> Query {
 fn after_or(text: &str) -> Option<&str> {
     let (_, after) =
         text.split_at_checked(2).filter(|(word, _)| word.eq_ignore_ascii_case("or"))?;
-    let more = after.strip_prefix(|c: char| !c.is_alphanumeric() && c != '-' && c != '_')?;
+    let more = after.strip_prefix(|c: char| !is_letter_or_number(c) && c != '-' && c != '_')?;
     (!more.trim_start().is_empty()).then_some(after)
 }

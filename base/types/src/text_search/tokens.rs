@@ -4,6 +4,7 @@
 //! hyphenated word, a URL) is followed by its parts.
 
 use common::tasks::interrupt;
+use common::unicode::{is_letter, is_letter_or_number};
 use unicode_normalization::char::is_combining_mark;
 
 /// The types of tokens, with PostgreSQL's numbers.
@@ -117,7 +118,7 @@ fn recognize(text: &str) -> Found {
             }
         },
         '0'..='9' => starting_with_digit(text),
-        first if first.is_alphabetic() => address(text).or_else(|| word(text)),
+        first if is_letter(first) => address(text).or_else(|| word(text)),
         _ => None,
     }
 }
@@ -133,7 +134,7 @@ fn digits(text: &str) -> usize {
 }
 
 fn is_word_character(c: char) -> bool {
-    c.is_alphabetic() || c.is_ascii_digit() || !c.is_ascii() && is_combining_mark(c)
+    is_letter(c) || c.is_ascii_digit() || !c.is_ascii() && is_combining_mark(c)
 }
 
 /// One of three kinds: for ASCII letters, for any letters, and for letters with digits.
@@ -147,7 +148,7 @@ fn by_characters(text: &str, [ascii, letters, mixed]: [Kind; 3]) -> Kind {
 
 fn blank(text: &str, is_script: bool) -> usize {
     let first = text.chars().next().map_or(0, char::len_utf8);
-    let may_begin_token = |c: char| c.is_alphabetic() || c.is_ascii_digit() || "-+&/".contains(c);
+    let may_begin_token = |c: char| is_letter(c) || c.is_ascii_digit() || "-+&/".contains(c);
     first + run(&text[first..], |c| c != '<' && (is_script || !may_begin_token(c)))
 }
 
@@ -210,9 +211,8 @@ fn word(text: &str) -> Found {
 
 fn hyphenated(text: &str, first: usize) -> Found {
     let mut length = first;
-    while let Some(part) = text[length..]
-        .strip_prefix('-')
-        .filter(|part| part[digits(part)..].starts_with(char::is_alphabetic))
+    while let Some(part) =
+        text[length..].strip_prefix('-').filter(|part| part[digits(part)..].starts_with(is_letter))
     {
         length += 1 + run(part, is_word_character);
     }
@@ -327,7 +327,7 @@ fn relative_path(text: &str) -> Option<usize> {
 
 fn markup_name(text: &str) -> Option<usize> {
     let begins = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == ':' || c == '_');
-    begins.then(|| run(text, |c| c.is_alphanumeric() || ":_.-".contains(c)))
+    begins.then(|| run(text, |c| is_letter_or_number(c) || ":_.-".contains(c)))
 }
 
 fn entity(text: &str) -> Option<usize> {
