@@ -10,6 +10,7 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use common::error::Report;
 use common::ids::{LogPosition, ShardId};
 use common::sqlstate::SqlState;
@@ -340,6 +341,21 @@ impl LogStore {
         });
         parts.try_flatten().boxed()
     }
+
+    /// Completes consecutive entries of [`RaftLogReader::entries_stream`], a part at a time.
+    pub(crate) fn with_frames<T: Send>(
+        &self,
+        entries: Vec<(Entry, T)>,
+    ) -> impl Stream<Item = io::Result<(Entry, T)>> + Send + use<T> {
+        let first = entries.first().map_or(0, |(entry, _)| entry.log_id.index);
+        let whole = self.stream(first..first + entries.len() as u64).map(Some);
+        let whole = whole.chain(futures::stream::repeat_with(|| None));
+        futures::stream::iter(entries).zip(whole).map(|((wanted, beside), found)| {
+            let found = found.transpose()?.filter(|found| found.log_id == wanted.log_id);
+            let lost = || io::Error::other(format!("the log lacks entry {}", wanted.log_id));
+            Ok((found.ok_or_else(lost)?, beside))
+        })
+    }
 }
 
 fn opaque(record: &Logged) -> (ShardId, Record) {
@@ -357,11 +373,18 @@ impl RaftLogReader<Types> for LogStore {
         self.stream(self.within(&range)).try_collect().await
     }
 
+    /// Raft collects these entries for the state machine, however many bytes they have. So they
+    /// come without their frames, and the state machine reads those as it goes.
     async fn entries_stream<R: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: R,
     ) -> impl Stream<Item = io::Result<Entry>> + Send {
-        self.stream(self.within(&range))
+        self.stream(self.within(&range)).map_ok(|mut entry| {
+            if let EntryPayload::Normal(frame) = &mut entry.payload {
+                frame.0 = Bytes::new();
+            }
+            entry
+        })
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {

@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use storage::{Engine, Frame, StorageError};
 
 use crate::journal::{is_transient, put};
-use crate::log_store::size;
+use crate::log_store::{LogStore, size};
 use crate::raft::{Entry, LogId, Membership, Peer, SnapshotMeta, Types, blocking, pack, unpack};
 use crate::store::{ReplicaKey, Store, Stored};
 
@@ -272,9 +272,9 @@ impl Machine {
     }
 }
 
-/// A [`Machine`] as Raft owns it.
+/// A [`Machine`] as Raft owns it, and the log that it reads the frames from.
 #[derive(Debug)]
-pub(crate) struct Handle(pub(crate) Arc<Machine>);
+pub(crate) struct Handle(pub(crate) Arc<Machine>, pub(crate) LogStore);
 
 pub(crate) type Raft = openraft::Raft<Types, Handle>;
 type Taken = alias::SnapshotOf<Types, Data>;
@@ -289,8 +289,9 @@ impl RaftStateMachine<Types> for Handle {
 
     async fn apply<S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send>(
         &mut self,
-        mut entries: S,
+        entries: S,
     ) -> io::Result<()> {
+        let mut entries = std::pin::pin!(self.1.with_frames(entries.try_collect().await?));
         let mut next = entries.try_next().await?;
         while next.is_some() {
             let (mut batch, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);

@@ -149,7 +149,7 @@ impl Replica {
             config,
             network,
             log.clone(),
-            Handle(Arc::clone(&machine)),
+            Handle(Arc::clone(&machine), log.clone()),
         ))
         .await
         .map_err(failure)?;

@@ -75,6 +75,21 @@ fn life(directory: &Path, work: impl AsyncFnOnce(&Store, [LogStore; 2])) {
 }
 
 #[test]
+fn raft_collects_entries_without_frames_and_the_state_machine_gets_them_whole() {
+    life(tempfile::tempdir().unwrap().path(), async |_, [mut log, _]| {
+        append(&mut log, 1, 0..20).await;
+        let bare: Vec<_> =
+            log.entries_stream(2..20).await.map_ok(|it| (it, ())).try_collect().await.unwrap();
+        assert_eq!(Vec::from_iter(bare.iter().map(|(it, ())| size(it))), [ENTRY_OVERHEAD; 18]);
+        let whole = log.with_frames(bare.clone()).map_ok(|(it, ())| (it.log_id, size(&it)));
+        let expected = ids(1, 2..20).into_iter().map(|id| (id, ENTRY_OVERHEAD + PAYLOAD_BYTES));
+        assert_eq!(whole.try_collect::<Vec<_>>().await.unwrap(), Vec::from_iter(expected));
+        log.truncate_after(Some(id(1, 18))).await.unwrap();
+        assert!(log.with_frames(bare).try_collect::<Vec<_>>().await.is_err());
+    });
+}
+
+#[test]
 fn truncated_entries_stay_void_and_trimming_keeps_what_any_replica_needs() {
     let directory = tempfile::tempdir().unwrap();
     let expected = |from| [ids(1, from..14), ids(2, 14..34)].concat();
