@@ -274,6 +274,13 @@ impl DB for Session {
     fn engine_name(&self) -> &str {
         self.engine.label()
     }
+
+    fn error_sql_state(error: &ClientError) -> Option<String> {
+        match error {
+            ClientError::Server(report) => Some(report.code.clone()),
+            ClientError::Connection(_) => None,
+        }
+    }
 }
 
 fn written_row(row: &[Option<String>]) -> String {

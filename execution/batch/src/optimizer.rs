@@ -7,6 +7,7 @@
 //!   keeps the sorts that DataFusion would drop.
 //! - Properties of columns that DataFusion would infer wrongly are hidden from it:
 //!   `functional_dependencies`, `equivalences`.
+//! - `disjunctions` hides the ORs that the filter pushdown must not rewrite.
 //! - `barriers` keeps all but leakproof conditions from the rows that a policy or a view hides.
 //! - `semi_join_reduction` removes rows that a join will discard before costly operators.
 //! - `build_sides` chooses which input of a join is held in memory.
@@ -17,6 +18,7 @@
 
 pub(crate) mod barriers;
 pub(crate) mod build_sides;
+mod disjunctions;
 pub(crate) mod equivalences;
 pub(crate) mod filter_placement;
 pub(crate) mod functional_dependencies;

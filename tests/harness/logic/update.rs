@@ -93,8 +93,10 @@ fn with_results(
 
 /// A pattern that was written by hand stays: it is there for what may differ.
 fn kept_or_actual(expected: ExpectedError, error: &dyn std::error::Error) -> ExpectedError {
-    let is_kept =
-        matches!(expected, ExpectedError::Inline(_)) && expected.is_match(&error.to_string(), None);
+    let text = error.to_string();
+    let sqlstate = text.split_once(':').map(|(code, _)| code);
+    let is_kept = matches!(expected, ExpectedError::Inline(_) | ExpectedError::SqlState(_))
+        && expected.is_match(&text, sqlstate);
     if is_kept { expected } else { expected_error(error) }
 }
 

@@ -219,8 +219,8 @@ fn merged(join: &HashJoinExec, left: Plan, right: Plan) -> Result<Plan> {
     )?))
 }
 
-/// A merge join gives its condition the columns of the left side first, in whatever order it has
-/// asked for them, and NULLs for rows without a partner.
+/// A merge join gives its condition NULLs for rows without a partner. At a node of release 0.1.0 it
+/// also gives the columns of the left side first, in whatever order the condition has asked for.
 fn for_merging(filter: &JoinFilter) -> Result<JoinFilter> {
     let mut order: Vec<usize> = (0..filter.column_indices().len()).collect();
     order.sort_by_key(|at| filter.column_indices()[*at].side != JoinSide::Left);

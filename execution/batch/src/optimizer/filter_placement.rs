@@ -20,6 +20,7 @@ use functions::evaluation::chains::conjunction;
 use functions::rewrite::Rewrite;
 
 use crate::optimizer::barriers::place_around;
+use crate::optimizer::disjunctions::hidden;
 
 /// The rule, which replaces DataFusion's.
 #[derive(Debug)]
@@ -42,7 +43,8 @@ impl OptimizerRule for PlaceFilters {
         if !matches!(plan, LogicalPlan::Filter(_)) {
             return pushed(plan, config);
         }
-        let (mut conditions, input) = stacked(plan);
+        let (conditions, input) = stacked(plan);
+        let mut conditions: Vec<Expr> = conditions.into_iter().map(hidden).collect();
         // DataFusion would make FALSE of `x = 1 AND x = 3`, which names no column.
         if simplify_predicates(conditions.clone())?.contains(&lit(false)) {
             conditions = vec![lit(false)];

@@ -26,6 +26,7 @@ use crate::distributed::pushdown::{Colocate, PushIntoScatter};
 use crate::exec::batch_limits::LimitBatches;
 use crate::exec::gather::GatherUnions;
 use crate::optimizer::build_sides::BuildSmallerSides;
+use crate::optimizer::disjunctions::RevealDisjunctions;
 use crate::optimizer::equivalences::ForgetEquivalences;
 use crate::optimizer::filter_placement::PlaceFilters;
 use crate::optimizer::functional_dependencies::ForgetDependencies;
@@ -62,6 +63,7 @@ pub(crate) fn logical() -> Vec<LogicalRule> {
         Arc::new(EliminateOuterJoin::new()),
         Arc::new(PushDownLimit::new()),
         Arc::new(PlaceFilters),
+        Arc::new(RevealDisjunctions),
         Arc::new(SingleDistinctToGroupBy::new()),
         Arc::new(CommonSubexprEliminate::new()),
         Arc::new(ForgetDependencies),

@@ -4,8 +4,8 @@
 //! order show it.
 //!
 //! A constant column is in any order, and no sort is made for it. But a join does not report
-//! constants on its right side, so that the merge above it would find its input without order, and
-//! the plan be refused.
+//! the constants of a side that it pads with NULLs, so that the merge above it would find its input
+//! without order, and the plan be refused.
 
 use std::sync::Arc;
 

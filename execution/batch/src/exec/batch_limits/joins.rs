@@ -78,8 +78,7 @@ pub(super) fn join(
             slices(batch, usize::MAX, rows_max(widest.load(Ordering::Acquire))).map(Ok)
         });
     }
-    // A nested loop that spills reads its build side twice, and each of its partitions would give
-    // the rows that found no partner there.
+    // The partitions of a nested loop that spills wait for each other, but ours may run in turn.
     let task = match plan.is::<NestedLoopJoinExec>() {
         true => Arc::new(memory::task(
             task.session_config().clone(),
