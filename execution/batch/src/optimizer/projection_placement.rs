@@ -12,11 +12,13 @@ use datafusion::error::Result;
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
+use datafusion::physical_optimizer::sanity_checker::input_requirements_hold;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::projection::{ProjectionExec, remove_unnecessary_projections};
 use functions::rewrite::Rewrite;
 
+use crate::optimizer::sort_order::SortWhereOrderIsLost;
 use crate::statistics::PlanStatistics;
 
 /// The first run: DataFusion's rule, unless the plan has security barriers.
@@ -32,7 +34,8 @@ impl PhysicalOptimizerRule for PushProjections {
         if PlanStatistics::of(config)?.has_barriers {
             PlaceProjections.optimize(plan, config)
         } else {
-            ProjectionPushdown::new().optimize(plan, config)
+            let moved = ProjectionPushdown::new().optimize(Arc::clone(&plan), config)?;
+            unless_partitioning_is_lost(moved, plan, config)
         }
     }
 
@@ -63,7 +66,7 @@ impl PhysicalOptimizerRule for PlaceProjections {
                 remove_unnecessary_projections(node)
             }
         };
-        Ok(plan.rewrite_down(moved)?.data)
+        unless_partitioning_is_lost(Arc::clone(&plan).rewrite_down(moved)?.data, plan, config)
     }
 
     fn name(&self) -> &str {
@@ -73,6 +76,19 @@ impl PhysicalOptimizerRule for PlaceProjections {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+/// The plan with moved projections, or else the one before. A projection inside a join can drop the
+/// column that shows how the rows are partitioned, and DataFusion would then refuse the plan.
+fn unless_partitioning_is_lost(
+    moved: Arc<dyn ExecutionPlan>,
+    before: Arc<dyn ExecutionPlan>,
+    config: &ConfigOptions,
+) -> Result<Arc<dyn ExecutionPlan>> {
+    // A later rule restores a lost order.
+    let is_sound = input_requirements_hold(&moved)
+        || input_requirements_hold(&SortWhereOrderIsLost.optimize(Arc::clone(&moved), config)?);
+    Ok(if is_sound { moved } else { before })
 }
 
 /// Whether one of the projections that a plan ends with does more than pick columns.
