@@ -9,7 +9,8 @@ from programs.program import PythonProgram, expect
 
 class Dbt(PythonProgram):
     name = "dbt"
-    pins = ("dbt-core==1.12.8", "dbt-postgres==1.11.0")
+    # From 1.12 on, the installation downloads a binary from outside of PyPI.
+    pins = ("dbt-core==1.11.17", "dbt-postgres==1.11.0")
 
     def prepare(self) -> None:
         self.variables |= {"DO_NOT_TRACK": "1", "DBT_PROFILES_DIR": str(self.folder)}

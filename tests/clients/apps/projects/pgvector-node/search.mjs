@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import pg from 'pg';
 import { SparseVector } from 'pgvector';
 import pgvector from 'pgvector/pg';
-import orm from 'pgvector/sequelize';
+import { cosineDistance } from 'pgvector/sequelize';
 import { DataTypes, Sequelize } from 'sequelize';
 
 const client = new pg.Client();
@@ -16,12 +16,11 @@ assert.deepEqual(rows.map((row) => row.id), [0, 9, 10]);
 assert.deepEqual([rows[0].dense, rows[0].half, rows[0].sparse], values);
 await client.end();
 
-orm.registerTypes(Sequelize);
 const sequelize = new Sequelize(process.env.DATABASE_URL, { logging: false });
 const indexes = [{ fields: ['v'], using: 'hnsw', operator: 'vector_cosine_ops' }];
 const Note = sequelize.define('Note', { v: DataTypes.VECTOR(2) }, { indexes });
 await sequelize.sync();
 await Note.bulkCreate([[1, 0], [0, 1], [1, 1]].map((v) => ({ v })));
-const notes = await Note.findAll({ order: orm.cosineDistance('v', [1, 9], sequelize), limit: 2 });
+const notes = await Note.findAll({ order: cosineDistance('v', [1, 9], sequelize), limit: 2 });
 assert.deepEqual(notes.map((note) => note.v), [[0, 1], [1, 1]]);
 await sequelize.close();
