@@ -40,9 +40,9 @@ pub fn binary() -> &'static Path {
             "the program does not build:\n{}",
             String::from_utf8_lossy(&built.stderr)
         );
-        // A test's program is target/debug/deps/name.
+        // A test's program is target/debug/build/package/hash/out/name.
         let test = std::env::current_exe().unwrap();
-        test.parent().and_then(Path::parent).unwrap().join("partita")
+        test.ancestors().nth(5).unwrap().join("partita")
     })
 }
 
