@@ -8,11 +8,14 @@ use super::comparison::different_contents;
 use super::history::{DRAWN_COLUMN, Event, History, Isolation, comparable_rows, numbers, shown};
 use super::script::Step;
 use super::sessions::LOST;
-use crate::client::{Address, Client, ClientError, Report};
+use crate::client::{Address, Answer, Client, ClientError, Report};
 use crate::logic::dump;
 
 /// The column whose sum over all tables the ledger predicts.
 const AMOUNT_COLUMN: &str = "n";
+/// Lists the tables that inherit from another, apart from partitions.
+const CHILDREN: &str =
+    "SELECT relname FROM pg_inherits JOIN pg_class c ON c.oid = inhrelid WHERE NOT relispartition";
 
 /// No step ends with an internal error, and none of Partita's own changes objects to the rows.
 pub(super) fn errors_are_proper(history: &History) -> Result<(), Failure> {
@@ -122,6 +125,22 @@ pub(super) fn dump_restores(source: &Address, checks: &CatalogChecks) -> Result<
     dump::query(source, "DROP DATABASE IF EXISTS restored WITH (FORCE)").map_err(failed)?;
     let restored = dump::create_database(source, "restored").map_err(failed)?;
     dump::run_script(&restored, file.path()).map_err(failed)?;
-    let difference = different_contents(&contents(source)?, &contents(&restored)?);
+    let (mut expected, mut found) = (contents(source)?, contents(&restored)?);
+    // A restore puts the inherited columns of a child first, wherever they were.
+    for child in dump::query(source, CHILDREN).map_err(failed)? {
+        let label = format!("rows {child}");
+        expected.get_mut(&label).into_iter().chain(found.get_mut(&label)).for_each(sort_columns);
+    }
+    let difference = different_contents(&expected, &found);
     difference.map_or(Ok(()), |difference| Err(failed(difference.detail)))
+}
+
+fn sort_columns(answer: &mut Answer) {
+    let Some(columns) = &mut answer.columns else { return };
+    let mut order: Vec<usize> = (0..columns.len()).collect();
+    order.sort_by_key(|at| &columns[*at].name);
+    *columns = order.iter().map(|at| columns[*at].clone()).collect();
+    for row in &mut answer.rows {
+        *row = order.iter().map(|at| row[*at].take()).collect();
+    }
 }
