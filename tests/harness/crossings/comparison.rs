@@ -15,7 +15,7 @@ use super::history::{
 use super::quirks::{
     adopts_immediate_key, fails_twice_at_commit, fires_between_parts, forgets_deferred_check,
     has_reordered_keys, has_two_faults, is_needless_row_lock, is_own_limit, is_row_error,
-    keeps_renamed_label, may_spare_table, shares_key_after_wait, shows_rewrite,
+    keeps_renamed_label, logs_before_wait, may_spare_table, shares_key_after_wait, shows_rewrite,
     takes_snapshot_in_vain,
 };
 use super::refusals::Refusals;
@@ -28,6 +28,8 @@ use crate::client::Report;
 const WAITS_MAX: usize = 3;
 /// How many serial orders are tried.
 const ORDERS_MAX: usize = 30;
+/// The label of the rows that functions and triggers have logged.
+const LOG_ROWS: &str = "rows log";
 
 /// The result of a comparison.
 #[derive(Debug)]
@@ -222,11 +224,18 @@ impl Comparison<'_> {
     }
 
     fn ending(&self, sessions: &mut Sessions) -> Verdict {
-        match sessions.contents(self.checks) {
-            Ok(expected) => different_contents(&expected, self.contents)
-                .map_or(Verdict::Equal, Verdict::Different),
-            Err(failure) => Verdict::Different(failure),
+        let mut expected = match sessions.contents(self.checks) {
+            Ok(expected) => expected,
+            Err(failure) => return Verdict::Different(failure),
+        };
+        let mut verdict = Verdict::Equal;
+        if self.history.events.iter().any(logs_before_wait)
+            && let Some(log) = self.contents.get(LOG_ROWS)
+        {
+            expected.insert(LOG_ROWS.to_owned(), log.clone());
+            verdict = Verdict::Open;
         }
+        different_contents(&expected, self.contents).map_or(verdict, Verdict::Different)
     }
 
     /// Compares the outcome of an event with PostgreSQL's.

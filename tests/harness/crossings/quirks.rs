@@ -25,8 +25,14 @@ pub(super) fn takes_snapshot_in_vain(history: &History, at: usize) -> bool {
     let earlier = history.events[..at].iter().rev().filter(is_own);
     let mut block = earlier.take_while(|it| it.status != 'I');
     let next = history.events[at + 1..].iter().find(is_own);
+    let is_executed_at_once = history
+        .events
+        .get(at + 1)
+        .is_some_and(|it| is_own(&it) && it.step.sql.starts_with("EXECUTE") && it.outcome.is_ok());
     let is_not_run = match &event.outcome {
-        Ok(_) => event.step.sql.starts_with("PREPARE") && event.status == 'T',
+        Ok(_) => {
+            event.step.sql.starts_with("PREPARE") && event.status == 'T' && !is_executed_at_once
+        }
         Err(report) => ["0A", "42"].iter().any(|class| report.code.starts_with(class)),
     };
     event.isolation != Isolation::ReadCommitted
@@ -82,8 +88,11 @@ pub(super) fn is_own_limit(history: &History, at: usize, report: &Report) -> boo
         "42P17" => report.message.contains("conflicts with NOT VALID"),
         // It checks a deleted row before a later row's cascade has removed the children.
         "23503" if has_run("ON DELETE CASCADE") && deletes_several(history, at) => {
-            let keys = history.events[..at].iter().filter(|it| it.step.sql.contains("REFERENCES"));
-            report.message.starts_with("update or delete") && keys.count() > 1
+            let done = history.events[..at].iter().filter(|it| it.outcome.is_ok());
+            let mut keys = done.filter(|it| it.step.sql.contains("REFERENCES"));
+            report.message.starts_with("update or delete")
+                && keys.clone().count() > 1
+                && keys.any(|it| it.step.sql.contains("ON DELETE CASCADE"))
         }
         // NaN has a sign there, and so two spellings.
         "23503" if has_run("'-NaN'") && has_run("UPDATE RESTRICT") && updates_parent() => true,
@@ -145,6 +154,7 @@ pub(super) fn is_needless_row_lock(step: &Step, earlier: &[Event], table: &str) 
         };
         (steps.iter().filter(|it| it.has("adds")).count() > 1 || steps.iter().any(may_repeat))
             && !steps.iter().any(has_cause)
+            && !steps.iter().all(|it| it.is_control() || it.has("reads") || only_inserts(it))
     };
     shares_key && has_run(" BEFORE ")
         || has_run("REFERENCES") && (updates_twice(&others) || updates_twice(&own))
@@ -207,20 +217,25 @@ pub(super) fn fires_between_parts(events: &[Event]) -> bool {
     let Some((last, earlier)) = events.split_last() else { return false };
     let is_trigger =
         |it: &Event| [" BEFORE ", " ON c EXECUTE"].iter().all(|words| it.step.sql.contains(words));
+    let counts_parents = |it: &Event| it.step.sql.contains("sum(n) FROM p; RETURN NULL");
     let changes = |part: &str, table: &str| {
         let verbs = ["INSERT INTO", "DELETE FROM"];
         verbs.iter().any(|verb| last.step.sql.contains(&format!("{part} AS ({verb} {table} ")))
     };
-    changes("one", "p") && changes("two", "c") && earlier.iter().any(is_trigger)
+    changes("one", "p")
+        && changes("two", "c")
+        && earlier.iter().any(is_trigger)
+        && earlier.iter().any(counts_parents)
 }
 
 /// Whether a removed parent's children are refused by one key and may be removed by another, after
 /// a type change. PostgreSQL has then added a key again, which puts it behind the others.
 pub(super) fn has_reordered_keys(earlier: &[Event], report: &Report) -> bool {
     let done = || earlier.iter().filter(|it| it.outcome.is_ok()).map(|it| &it.step);
+    let mut since_key = done().skip_while(|it| !it.sql.contains("REFERENCES"));
     report.code == "23503"
         && report.message.starts_with("update or delete")
-        && done().any(Step::changes_type)
+        && since_key.any(|it| it.changes_type() && !it.sql.contains("TYPE mood "))
         && done().filter(|it| it.sql.contains("REFERENCES")).count() > 1
         && done().any(|it| it.sql.contains("ON DELETE") || it.sql.contains("ON UPDATE"))
 }
@@ -250,4 +265,12 @@ pub(super) fn forgets_deferred_check(events: &[Event], report: &Report) -> bool 
 /// no row takes no table lock in Partita.
 pub(super) fn may_spare_table(step: &Step) -> bool {
     ["p", "c"].iter().all(|table| step.sql.contains(&format!(" AS (DELETE FROM {table} ")))
+}
+
+/// Whether a loop has waited in an UPDATE whose SET calls a function that logs. PostgreSQL makes
+/// a call before it waits for the row. Partita's loop has read its rows by then, so running it
+/// after the wait is not the same either.
+pub(super) fn logs_before_wait(event: &Event) -> bool {
+    event.wait == Wait::Blocked
+        && [" LOOP UPDATE ", "x.n + note("].iter().all(|words| event.step.sql.contains(words))
 }
