@@ -19,7 +19,7 @@ pub struct History {
     pub key: Bytes,
     /// With their commit timestamps, newest first; `None` is a deletion.
     pub committed: Vec<(Timestamp, Option<Bytes>)>,
-    /// The transactions that have written the key and may yet commit.
+    /// The transactions that have written the key and may yet commit, each once.
     pub undecided: Vec<TransactionId>,
 }
 
@@ -95,6 +95,10 @@ impl View {
     ) {
         let mut at = written;
         if let Some(transaction) = tag {
+            // Its last write of this key has been met, and was undecided then.
+            if history.undecided.contains(&transaction) {
+                return;
+            }
             // Asked first: a transaction that commits between the two questions is then taken as
             // committed.
             let may_commit = matches!(
@@ -107,10 +111,6 @@ impl View {
                 (Outcome::Prepared(_) | Outcome::Absent, _) => {
                     return history.undecided.extend(may_commit.then_some(transaction));
                 }
-            }
-            // Its later write of this key was met before the commit, so this one is not its last.
-            if history.undecided.contains(&transaction) {
-                return;
             }
         }
         // Of a transaction's writes the last one counts, and two layers may have the same version.

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
 use common::datum::Datum;
-use common::ids::{ShardId, Timestamp};
+use common::ids::{ShardId, Timestamp, TransactionId};
 use common::row::decode_row;
 use common::types::SqlType;
 use storage::{
@@ -79,6 +79,24 @@ fn recent_changes_are_read_without_the_files_that_have_none() {
     };
     assert!(engine.view(SHARD).changed_histories(ALL, Timestamp(3), &mut visit).unwrap());
     assert_eq!(keys, [5_000, 20_000].map(|key| row(key, None).key));
+}
+
+/// How many intents a reader meets depends on the layers, of which two have the same ones during a
+/// flush.
+#[test]
+fn a_history_names_an_undecided_writer_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), 16 << 10);
+    engine.append(&[vec![(SHARD, shape())], provisional(7, 1, vec![row(1, Some(1))])]).unwrap();
+    engine.checkpoint().unwrap();
+    engine.append(&[provisional(7, 2, vec![row(1, Some(2))])]).unwrap();
+    let mut writers = Vec::new();
+    let mut visit = |history: History| {
+        writers.extend(history.undecided);
+        ControlFlow::Continue(())
+    };
+    assert!(engine.view(SHARD).histories(ALL, Timestamp::MIN, &mut visit).unwrap());
+    assert_eq!(writers, [TransactionId(7)]);
 }
 
 #[test]
