@@ -1,5 +1,5 @@
-//! A blocking client of the simple protocol that gives everything that the server says: types of
-//! columns, command tags, all fields of errors, notices. Other clients hide some of it.
+//! A blocking client that gives everything that the server says: types of columns, command tags,
+//! all fields of errors, notices. Other clients hide some of it.
 
 pub mod psql;
 pub mod raw;
@@ -12,7 +12,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
 use postgres_protocol::message::backend::{
-    DataRowBody, ErrorFields, Header, Message, NotificationResponseBody, READY_FOR_QUERY_TAG,
+    CLOSE_COMPLETE_TAG, DataRowBody, ErrorFields, Header, Message, NotificationResponseBody,
+    READY_FOR_QUERY_TAG,
 };
 use postgres_protocol::message::frontend;
 
@@ -20,6 +21,8 @@ use postgres_protocol::message::frontend;
 pub(crate) const STATEMENT_LIMIT: Duration = Duration::from_secs(30);
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const USER: &str = "postgres";
+/// The command tag of an Execute message that has reached its limit of rows.
+const SUSPENDED: &str = "SUSPENDED";
 
 /// Where a server listens, and one of its databases.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -181,6 +184,8 @@ pub struct Client {
     status: u8,
     /// What a cancel request names.
     key: (i32, i32),
+    /// Whether the CloseComplete that [`Self::begin_messages`] has asked for is still to come.
+    awaits_close: bool,
 }
 
 impl Client {
@@ -204,6 +209,7 @@ impl Client {
             notifications: Vec::new(),
             status: b'I',
             key: (0, 0),
+            awaits_close: false,
         };
         let mut message = BytesMut::new();
         let parameters = [
@@ -280,14 +286,24 @@ impl Client {
         self.stream.write_all(&messages)
     }
 
-    /// The answer to the last statement of the text that has begun, unless the server stays silent
-    /// for `patience` before the text has ended.
-    pub(crate) fn answer_within(
+    /// Sends messages of the extended protocol and a Sync, and does not wait for the answer. A
+    /// server ignores a Sync during COPY, so a Close shows which ReadyForQuery is the last one.
+    pub(crate) fn begin_messages(&mut self, mut messages: BytesMut) -> std::io::Result<()> {
+        frontend::sync(&mut messages);
+        frontend::close(b'S', "end of the messages", &mut messages)?;
+        frontend::sync(&mut messages);
+        self.awaits_close = true;
+        self.stream.write_all(&messages)
+    }
+
+    /// The answers to what has begun, unless the server stays silent for `patience` before that has
+    /// ended.
+    pub(crate) fn answers_within(
         &mut self,
         patience: Duration,
-    ) -> Option<Result<Answer, ClientError>> {
+    ) -> Option<Result<Vec<Answer>, ClientError>> {
         self.set_limit(patience.max(Duration::from_micros(1)));
-        while !has_ready_for_query(&self.received) {
+        while !has_ready_for_query(&self.received, self.awaits_close) {
             match self.receive() {
                 Ok(()) => {}
                 Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => return None,
@@ -295,7 +311,7 @@ impl Client {
                 Err(_) => break,
             }
         }
-        Some(self.answers().map(|mut answers| answers.pop().unwrap_or_default()))
+        Some(self.answers())
     }
 
     /// The one value of an answer of one row and one column.
@@ -358,6 +374,11 @@ impl Client {
                     body.tag()?.clone_into(&mut answer.tag);
                     answers.push(std::mem::take(&mut answer));
                 }
+                Message::PortalSuspended => {
+                    SUSPENDED.clone_into(&mut answer.tag);
+                    answers.push(std::mem::take(&mut answer));
+                }
+                Message::CloseComplete => self.awaits_close = false,
                 Message::EmptyQueryResponse => answers.push(Answer::default()),
                 Message::NoticeResponse(body) => self.notices.push(Report::read(body.fields())?),
                 Message::ErrorResponse(body) => {
@@ -370,7 +391,9 @@ impl Client {
                 }
                 Message::ReadyForQuery(body) => {
                     self.status = body.status();
-                    break;
+                    if !self.awaits_close {
+                        break;
+                    }
                 }
                 Message::BackendKeyData(body) => self.key = (body.process_id(), body.secret_key()),
                 Message::NotificationResponse(body) => {
@@ -378,6 +401,9 @@ impl Client {
                 }
                 Message::AuthenticationOk
                 | Message::ParameterStatus(_)
+                | Message::ParseComplete
+                | Message::BindComplete
+                | Message::NoData
                 | Message::CopyInResponse(_)
                 | Message::CopyOutResponse(_)
                 | Message::CopyDone => {}
@@ -416,12 +442,13 @@ impl Client {
     }
 }
 
-/// Whether a whole ReadyForQuery is among these messages.
-fn has_ready_for_query(mut messages: &[u8]) -> bool {
+/// Whether a whole ReadyForQuery is among these messages, after a CloseComplete if one is awaited.
+fn has_ready_for_query(mut messages: &[u8], mut awaits_close: bool) -> bool {
     while let Ok(Some(header)) = Header::parse(messages) {
         let length = usize::try_from(header.len()).unwrap();
         let Some(rest) = messages.get(1 + length..) else { break };
-        if header.tag() == READY_FOR_QUERY_TAG {
+        awaits_close &= header.tag() != CLOSE_COMPLETE_TAG;
+        if header.tag() == READY_FOR_QUERY_TAG && !awaits_close {
             return true;
         }
         messages = rest;

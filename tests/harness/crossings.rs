@@ -16,6 +16,7 @@ mod comparison;
 pub mod grammar;
 mod history;
 mod invariants;
+mod messages;
 mod quirks;
 mod refusals;
 mod schedule;

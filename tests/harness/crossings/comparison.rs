@@ -15,11 +15,11 @@ use super::history::{
 use super::quirks::{
     adopts_immediate_key, fails_twice_at_commit, fires_between_parts, forgets_deferred_check,
     has_reordered_keys, has_two_faults, is_needless_row_lock, is_own_limit, is_row_error,
-    keeps_renamed_label, logs_before_wait, may_spare_table, shares_key_after_wait, shows_rewrite,
-    takes_snapshot_in_vain,
+    keeps_renamed_label, logs_before_wait, may_spare_table, remove_further_notes,
+    shares_key_after_wait, shows_rewrite, takes_snapshot_in_vain,
 };
 use super::refusals::Refusals;
-use super::script::Step;
+use super::script::{FAILOVER, Step};
 use super::servers::Server;
 use super::sessions::{Outcome, Progress, STEP_LIMIT, Sessions};
 use crate::client::Report;
@@ -149,15 +149,15 @@ impl Comparison<'_> {
         (end, waits)
     }
 
-    fn with_sessions(&self, repeat: impl FnOnce(&mut Sessions) -> Verdict) -> Verdict {
+    fn with_sessions(&self, repeat: impl FnOnce(&mut Sessions<'_>) -> Verdict) -> Verdict {
         let mut sessions = Sessions::connect(self.reference, self.steps).unwrap();
         let verdict = repeat(&mut sessions);
-        sessions.clean_up(self.reference).unwrap();
+        sessions.clean_up().unwrap();
         verdict
     }
 
     /// Repeats the events before `end`. Those in `early` begin where they began, and must wait.
-    fn repeat(&self, sessions: &mut Sessions, end: usize, early: &[usize]) -> Verdict {
+    fn repeat(&self, sessions: &mut Sessions<'_>, end: usize, early: &[usize]) -> Verdict {
         let events = &self.history.events;
         let mut other_error = None;
         for (at, event) in events[..end].iter().enumerate() {
@@ -205,7 +205,7 @@ impl Comparison<'_> {
         }
     }
 
-    fn repeat_serially(&self, sessions: &mut Sessions, order: &[&Transaction]) -> Verdict {
+    fn repeat_serially(&self, sessions: &mut Sessions<'_>, order: &[&Transaction]) -> Verdict {
         for transaction in order {
             let last = &self.history.events[transaction.ended].step;
             let is_block = last.is_control();
@@ -223,16 +223,16 @@ impl Comparison<'_> {
         self.ending(sessions)
     }
 
-    fn ending(&self, sessions: &mut Sessions) -> Verdict {
+    fn ending(&self, sessions: &mut Sessions<'_>) -> Verdict {
         let mut expected = match sessions.contents(self.checks) {
             Ok(expected) => expected,
             Err(failure) => return Verdict::Different(failure),
         };
         let mut verdict = Verdict::Equal;
         if self.history.events.iter().any(logs_before_wait)
-            && let Some(log) = self.contents.get(LOG_ROWS)
+            && let Some((log, found)) = expected.get_mut(LOG_ROWS).zip(self.contents.get(LOG_ROWS))
+            && remove_further_notes(log, found)
         {
-            expected.insert(LOG_ROWS.to_owned(), log.clone());
             verdict = Verdict::Open;
         }
         different_contents(&expected, self.contents).map_or(verdict, Verdict::Different)
@@ -313,10 +313,12 @@ impl Comparison<'_> {
 
 /// Judges a step for which only PostgreSQL waits. Schema changes lock differently in the two
 /// servers, but in neither can a step have a locked row, or write a table that LOCK TABLE holds.
-fn missing_wait(sessions: &mut Sessions, event: &Event, earlier: &[Event]) -> Verdict {
+fn missing_wait(sessions: &mut Sessions<'_>, event: &Event, earlier: &[Event]) -> Verdict {
     let step = &event.step;
     let has_rows = event.outcome.as_ref().is_ok_and(|answer| answer.count() > 0);
-    if !has_rows || event.wait != Wait::No {
+    // A failover frees locks, and their holders then fail.
+    let has_lost_locks = earlier.iter().any(|it| it.step.sql == FAILOVER);
+    if !has_rows || event.wait != Wait::No || has_lost_locks {
         return Verdict::Open;
     }
     let open = open_steps(earlier, step);

@@ -1,8 +1,10 @@
-//! The grammar from which scenarios are drawn: the files `tests/transactions/crossings/*.grammar`.
+//! The grammar from which scenarios are drawn: the `*.grammar` files of the crossings' folder.
 //!
 //! A rule begins with `name:` in the first column. Its alternatives follow on the same line, or one
 //! to a line with an indent of two. A deeper indent continues an alternative. A rule that begins
 //! with `name swarm:` loses half of its alternatives in each seed, so the rest meet more often.
+//! One that begins with `name apart:` chooses by the seed alone. The seeds for which it gives
+//! nothing have the text that they would have without it.
 //!
 //! An alternative may begin with a weight, `3*`, and with conditions: `?v` (the variable is set),
 //! `?v=a,b` (it has one of these values), and their negations `?!v` and `?!v=a,b`.
@@ -28,8 +30,16 @@ pub struct Grammar(BTreeMap<String, Rule>);
 
 #[derive(Debug)]
 struct Rule {
-    is_swarm: bool,
+    choice: Choice,
     alternatives: Vec<Alternative>,
+}
+
+/// How a rule chooses among its alternatives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Choice {
+    Plain,
+    Swarm,
+    Apart,
 }
 
 #[derive(Debug)]
@@ -43,7 +53,8 @@ impl Grammar {
     /// Reads all files of the grammar.
     pub(super) fn load() -> Self {
         let mut grammar = Self::default();
-        for entry in std::fs::read_dir(super::data_directory()).unwrap() {
+        let folders = ["", "epilogues"].map(|folder| super::data_directory().join(folder));
+        for entry in folders.iter().flat_map(|folder| std::fs::read_dir(folder).unwrap()) {
             let path = entry.unwrap().path();
             if path.extension().is_some_and(|extension| extension == "grammar") {
                 grammar.add(&std::fs::read_to_string(path).unwrap());
@@ -61,8 +72,13 @@ impl Grammar {
 
     /// Draws a text from a rule.
     pub fn draw(&self, rule: &str, seed: u64) -> String {
+        self.expand(&format!("{{{rule}}}"), seed)
+    }
+
+    /// Draws what a text has in braces.
+    pub(super) fn expand(&self, text: &str, seed: u64) -> String {
         let random = Random::new(seed, "grammar");
-        Drawing { grammar: self, seed, random, variables: BTreeMap::new() }.named(rule)
+        Drawing { grammar: self, seed, random, variables: BTreeMap::new() }.expand(text)
     }
 
     fn add(&mut self, text: &str) {
@@ -72,8 +88,14 @@ impl Grammar {
             if !line.starts_with(' ') {
                 let head;
                 (head, rest) = line.split_once(':').unwrap_or_else(|| panic!("no rule: {line}"));
-                name = head.trim_end_matches(" swarm");
-                let rule = Rule { is_swarm: name != head, alternatives: Vec::new() };
+                let choice;
+                (name, choice) = match head.split_once(' ') {
+                    None => (head, Choice::Plain),
+                    Some((name, "swarm")) => (name, Choice::Swarm),
+                    Some((name, "apart")) => (name, Choice::Apart),
+                    Some(_) => panic!("no rule: {line}"),
+                };
+                let rule = Rule { choice, alternatives: Vec::new() };
                 assert!(self.0.insert(name.to_owned(), rule).is_none(), "two rules {name}");
             }
             let alternatives = &mut self.0.get_mut(name).unwrap().alternatives;
@@ -155,7 +177,7 @@ impl Drawing<'_> {
         if let Ok(position) = position.parse::<usize>() {
             return self.expand(&rule.alternatives[position - 1].text);
         }
-        let mut swarm = rule.is_swarm.then(|| Random::new(self.seed, name));
+        let mut swarm = (rule.choice == Choice::Swarm).then(|| Random::new(self.seed, name));
         let mut possible: Vec<&str> = Vec::new();
         let mut kept: Vec<&str> = Vec::new();
         for alternative in &rule.alternatives {
@@ -170,7 +192,10 @@ impl Drawing<'_> {
         let Some(tickets) = [kept, possible].into_iter().find(|all| !all.is_empty()) else {
             return String::new();
         };
-        let text = self.random.word(&tickets);
+        let text = match rule.choice {
+            Choice::Apart => Random::new(self.seed, name).word(&tickets),
+            Choice::Plain | Choice::Swarm => self.random.word(&tickets),
+        };
         self.expand(text)
     }
 
@@ -223,5 +248,17 @@ mod tests {
         for seed in 0..20 {
             assert_eq!(grammar.draw("top", seed), "1 2 b end");
         }
+    }
+
+    #[test]
+    fn a_rule_apart_leaves_the_other_choices_as_they_are() {
+        let grammar = Grammar::parse("rare apart:\n  3*\n  x\nletters: {9-9*{a|b|c}}\n");
+        let mut with_rare = 0;
+        for seed in 0..40 {
+            let text = grammar.expand("{rare}{letters}", seed);
+            assert_eq!(text.trim_start_matches('x'), grammar.draw("letters", seed));
+            with_rare += usize::from(text.starts_with('x'));
+        }
+        assert!((1..20).contains(&with_rare), "{with_rare}");
     }
 }

@@ -274,3 +274,14 @@ pub(super) fn logs_before_wait(event: &Event) -> bool {
     event.wait == Wait::Blocked
         && [" LOOP UPDATE ", "x.n + note("].iter().all(|words| event.step.sql.contains(words))
 }
+
+/// Removes the calls of `note` that only PostgreSQL has logged. Returns whether there were any.
+pub(super) fn remove_further_notes(expected: &mut Answer, found: &Answer) -> bool {
+    let count = expected.rows.len();
+    let mut unmatched: Vec<_> = found.rows.iter().collect();
+    expected.rows.retain(|row| {
+        let partner = unmatched.iter().position(|it| *it == row);
+        partner.map(|at| unmatched.swap_remove(at)).is_some() || row[0].as_deref() != Some("note")
+    });
+    expected.rows.len() < count
+}

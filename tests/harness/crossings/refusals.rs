@@ -3,6 +3,7 @@
 //! PostgreSQL's answer.
 
 use super::history::{Event, History, Isolation, Wait};
+use super::script::FAILOVER;
 
 /// The lines of that file: a SQLSTATE, and words that the message must have.
 #[derive(Debug)]
@@ -24,6 +25,7 @@ impl Refusals {
         };
         match report.code.as_str() {
             _ if event.step.has("own") => true,
+            "40001" if has_met_failover(history, event) => true,
             "40001" | "40P01" | "55P03" | "57014" if !history.has_several_sessions() => false,
             "40001" if event.isolation != Isolation::ReadCommitted => true,
             // A cursor has the old keys, and a stable function the snapshot from before its wait.
@@ -45,6 +47,15 @@ impl Refusals {
             _ => self.0.iter().any(is_listed),
         }
     }
+}
+
+/// Whether a node has failed during a step, or earlier in its block.
+fn has_met_failover(history: &History, event: &Event) -> bool {
+    let earlier = history.events.iter().take_while(|it| !std::ptr::eq(*it, event));
+    let earlier: Vec<&Event> = earlier.collect();
+    let ends_block = |it: &&Event| it.step.session == event.step.session && it.status == 'I';
+    let begun = earlier.iter().rposition(ends_block).map_or(0, |at| at + 1);
+    earlier[begun..].iter().any(|it| it.step.sql == FAILOVER)
 }
 
 /// Whether a step has ended during the build of a unique index, which refuses duplicates already.

@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_millis(1500);
 const STANDSTILL: Duration = Duration::from_secs(3);
 
 /// Runs all steps. The history is complete unless there is a failure.
-pub(super) fn run(script: &Script, sessions: &mut Sessions) -> (History, Result<(), Failure>) {
+pub(super) fn run(script: &Script, sessions: &mut Sessions<'_>) -> (History, Result<(), Failure>) {
     let states = (0..sessions.count()).map(|_| SessionState::default()).collect();
     let mut schedule =
         Schedule { sessions, queue: script.steps.clone(), states, events: Vec::new() };
@@ -43,14 +43,14 @@ struct Running {
     wait: Wait,
 }
 
-struct Schedule<'a> {
-    sessions: &'a mut Sessions,
+struct Schedule<'a, 'server> {
+    sessions: &'a mut Sessions<'server>,
     queue: Vec<Step>,
     states: Vec<SessionState>,
     events: Vec<Event>,
 }
 
-impl Schedule<'_> {
+impl Schedule<'_, '_> {
     fn run(&mut self) -> Result<(), Failure> {
         loop {
             let is_idle = |session: usize| self.states[session].running.is_none();

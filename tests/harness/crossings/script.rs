@@ -15,11 +15,13 @@ use crate::differential::random::Random;
 /// The names of the sessions.
 const SESSIONS: [&str; 3] = ["a", "b", "c"];
 /// The marks, besides those of the form `no:CHECK`.
-const MARKS: [&str; 16] = [
+const MARKS: [&str; 18] = [
     "adds",
     "ddl",
     "draws",
     "dump",
+    "epilogue",
+    "extended",
     "guarded",
     "locks",
     "notifies",
@@ -34,7 +36,13 @@ const MARKS: [&str; 16] = [
     "true",
 ];
 
-/// One statement of one session.
+/// The step that kills the server of a scenario's only session, and starts it again.
+pub(super) const CRASH: &str = r"\crash";
+/// The step that does so with a node to which no session is connected.
+pub(super) const FAILOVER: &str = r"\failover";
+pub(super) const FAULTS: [&str; 2] = [CRASH, FAILOVER];
+
+/// One statement of one session, a list of [messages](super::messages), or a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) session: usize,
@@ -109,17 +117,17 @@ pub struct Script {
 }
 
 impl Script {
-    /// Draws the scenario of a seed.
+    /// Draws the scenario of a seed, from a text in the grammar's notation.
     ///
     /// In the grammar's text, `;;` ends a step and `#word` is a mark. A step belongs to the session
     /// that `@NAME` has named last, or else to the first. The steps between two barriers, which are
     /// written `@`, are interleaved at random.
-    pub(super) fn draw(grammar: &Grammar, seed: u64) -> Self {
+    pub(super) fn draw(grammar: &Grammar, start: &str, seed: u64) -> Self {
         let mut random = Random::new(seed, "order");
         let mut steps = Vec::new();
         let mut round = Vec::new();
         let mut session = 0;
-        for text in grammar.draw("scenario", seed).split(";;").chain(["@"]) {
+        for text in grammar.expand(start, seed).split(";;").chain(["@"]) {
             let (marks, words): (Vec<&str>, Vec<&str>) =
                 text.split_whitespace().partition(|word| word.starts_with('#'));
             let sql = words.join(" ").trim_end_matches([';', ' ']).to_owned();
@@ -180,8 +188,8 @@ mod tests {
     fn a_seed_gives_one_script_whose_text_can_be_read_again() {
         let grammar = Grammar::load();
         for seed in 0..500 {
-            let script = Script::draw(&grammar, seed);
-            assert_eq!(script, Script::draw(&grammar, seed));
+            let script = Script::draw(&grammar, "{scenario}", seed);
+            assert_eq!(script, Script::draw(&grammar, "{scenario}", seed));
             assert_eq!(script, Script::parse(&script.to_string()));
         }
     }

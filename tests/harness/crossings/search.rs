@@ -4,7 +4,6 @@
 //! known to fail. A listed seed that passes fails the search, so the list cannot outlive a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::path::PathBuf;
 
 use common::clock::{Clock, SystemClock};
@@ -33,7 +32,7 @@ pub fn search(target: Target, tier: &str) {
             eprintln!("-- {}\n{}", path.display(), trial.report(&script));
             search.note(&path.file_stem().unwrap().to_string_lossy(), script, trial);
         }),
-        None => search.seeds(target, selection(target, tier)),
+        None => selections(target, tier).iter().for_each(|seeds| search.seeds(target, seeds)),
     }
     if let Some(folder) = &search.output {
         let line = |(error, count): (&String, &usize)| format!("{count} {error}\n");
@@ -58,23 +57,37 @@ struct Search {
     errors: BTreeMap<String, usize>,
 }
 
+/// Seeds, of which those run whose scripts have some words, or lack those after a `!`.
+struct Selection {
+    seeds: Vec<u64>,
+    words: String,
+}
+
+impl Selection {
+    fn takes(&self, script: &Script) -> bool {
+        match self.words.strip_prefix('!') {
+            Some(words) => !script.to_string().contains(words),
+            None => script.to_string().contains(&self.words),
+        }
+    }
+}
+
 impl Search {
-    fn seeds(&mut self, target: Target, seeds: Range<u64>) {
-        let first = number_from_environment("PARTITA_CROSSINGS_SEED", seeds.start);
-        let count = number_from_environment("PARTITA_CROSSINGS", seeds.end - seeds.start);
+    fn seeds(&mut self, target: Target, selection: &Selection) {
+        let Selection { seeds, words } = selection;
         let seconds = number_from_environment("PARTITA_CROSSINGS_SECONDS", u64::MAX);
-        let seeds: Vec<u64> = match std::env::var("PARTITA_CROSSINGS_SEEDS") {
-            Ok(listed) => listed.split_whitespace().map(|seed| seed.parse().unwrap()).collect(),
-            Err(_) => (first..first + count).collect(),
-        };
-        let first = seeds.first().copied().unwrap_or(first);
+        let start = std::env::var("PARTITA_CROSSINGS_TEXT").unwrap_or("{scenario}".to_owned());
+        let first = seeds.first().copied().unwrap_or_default();
         let grammar = Grammar::load();
         let known = known_failures(target);
         let clock = SystemClock::new();
         let mut tried = 0;
         let mut confirmed = 0;
-        for seed in seeds {
-            let script = Script::draw(&grammar, seed);
+        for &seed in seeds {
+            let script = Script::draw(&grammar, &start, seed);
+            if !selection.takes(&script) {
+                continue;
+            }
             let trial = self.trials.run(&script);
             tried += 1;
             confirmed += u64::from(trial.is_confirmed);
@@ -95,6 +108,7 @@ impl Search {
                 break;
             }
         }
+        assert!(tried > 0, "the words {words:?} select no seed");
         eprintln!(
             "{}: {tried} seeds from {first} in {:.0?}; PostgreSQL confirms {confirmed} in full",
             target.name(),
@@ -129,14 +143,29 @@ impl Search {
     }
 }
 
-fn selection(target: Target, tier: &str) -> Range<u64> {
+/// The lines of `seeds.txt` for a tier. The environment can put one selection in their place.
+fn selections(target: Target, tier: &str) -> Vec<Selection> {
     let text = std::fs::read_to_string(super::data_directory().join("seeds.txt")).unwrap();
-    let range = |line: &str| {
+    let selection = |line: &str| {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let (first, end) = words.strip_prefix(&[tier, target.name()])?.first()?.split_once("..")?;
-        Some(first.parse::<u64>().ok()?..end.parse::<u64>().ok()?)
+        let (range, words) = words.strip_prefix(&[tier, target.name()])?.split_first()?;
+        let (first, end) = range.split_once("..")?;
+        let seeds = (first.parse().ok()?..end.parse().ok()?).collect();
+        Some(Selection { seeds, words: words.join(" ") })
     };
-    text.lines().find_map(range).unwrap_or_else(|| panic!("no seeds for {tier} {target:?}"))
+    let listed: Vec<Selection> = text.lines().filter_map(selection).collect();
+    let usual = listed.first().unwrap_or_else(|| panic!("no seeds for {tier} {target:?}"));
+    let asked = |name: &str| std::env::var(format!("PARTITA_CROSSINGS{name}")).ok();
+    if ["", "_SEED", "_SEEDS", "_TEXT", "_WORDS"].into_iter().all(|name| asked(name).is_none()) {
+        return listed;
+    }
+    let first = number_from_environment("PARTITA_CROSSINGS_SEED", usual.seeds[0]);
+    let count = number_from_environment("PARTITA_CROSSINGS", usual.seeds.len() as u64);
+    let seeds = match asked("_SEEDS") {
+        Some(seeds) => seeds.split_whitespace().map(|seed| seed.parse().unwrap()).collect(),
+        None => (first..first + count).collect(),
+    };
+    vec![Selection { seeds, words: asked("_WORDS").unwrap_or_default() }]
 }
 
 fn known_failures(target: Target) -> BTreeSet<u64> {

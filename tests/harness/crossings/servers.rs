@@ -16,6 +16,8 @@ const PREPARATION: &str =
 
 /// A backend of PostgreSQL serves this many scenarios. Its caches only grow, and then slow it down.
 const USES_MAX: usize = 50;
+/// The number of workers or nodes.
+const WORKERS: usize = 3;
 
 /// A kind of server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,8 +60,8 @@ pub(super) struct Connection {
 pub(super) struct Server {
     pub(super) target: Target,
     idle: RefCell<Vec<Connection>>,
-    processes: Processes,
-    _directory: TempDir,
+    processes: RefCell<Processes>,
+    directory: TempDir,
 }
 
 impl Server {
@@ -67,20 +69,44 @@ impl Server {
         let directory = tempfile::Builder::new().prefix("partita-crossings-").tempdir().unwrap();
         let processes = match target {
             Target::Postgresql => Processes::Postgresql(Postgres::start()),
-            Target::Process => Processes::Process(Partita::start(directory.path(), 3).unwrap()),
-            Target::Nodes => Processes::Nodes(Nodes::new(directory.path()).grown_to(3)),
+            Target::Process => Processes::Process(one_process(&directory)),
+            Target::Nodes => Processes::Nodes(Nodes::new(directory.path()).grown_to(WORKERS)),
         };
-        let server = Self { target, idle: RefCell::default(), processes, _directory: directory };
-        Client::connect(server.address(0)).unwrap().execute(PREPARATION).unwrap();
+        let processes = RefCell::new(processes);
+        let server = Self { target, idle: RefCell::default(), processes, directory };
+        Client::connect(&server.address(0)).unwrap().execute(PREPARATION).unwrap();
         server
     }
 
     /// Where a session connects.
-    pub(super) fn address(&self, session: usize) -> &Address {
-        match &self.processes {
-            Processes::Postgresql(postgres) => postgres.address(),
-            Processes::Process(partita) => partita.address(),
-            Processes::Nodes(nodes) => nodes.address(session % 3),
+    pub(super) fn address(&self, session: usize) -> Address {
+        match &*self.processes.borrow() {
+            Processes::Postgresql(postgres) => postgres.address().clone(),
+            Processes::Process(partita) => partita.address().clone(),
+            Processes::Nodes(nodes) => nodes.address(session % WORKERS).clone(),
+        }
+    }
+
+    /// Kills the process of Partita that serves a session, and starts it again.
+    pub(super) fn restart(&self, session: usize) {
+        match &mut *self.processes.borrow_mut() {
+            Processes::Postgresql(_) => {}
+            Processes::Process(partita) => {
+                partita.process.kill();
+                *partita = one_process(&self.directory);
+            }
+            Processes::Nodes(nodes) => {
+                nodes.kill(session % WORKERS);
+                nodes.start(session % WORKERS);
+                nodes.await_health();
+            }
+        }
+    }
+
+    /// Restarts a node that none of so many sessions uses, if there is one.
+    pub(super) fn fail_over(&self, sessions: usize) {
+        if self.target == Target::Nodes && sessions < WORKERS {
+            self.restart(WORKERS - 1);
         }
     }
 
@@ -88,7 +114,7 @@ impl Server {
     pub(super) fn connect(&self, session: usize) -> Result<Connection, ClientError> {
         match self.idle.borrow_mut().pop() {
             Some(connection) => Ok(connection),
-            None => Ok(Connection { client: Client::connect(self.address(session))?, uses: 0 }),
+            None => Ok(Connection { client: Client::connect(&self.address(session))?, uses: 0 }),
         }
     }
 
@@ -106,10 +132,14 @@ impl Server {
 
     /// The last lines of Partita's logs.
     pub(super) fn log_end(&self) -> String {
-        match &self.processes {
+        match &*self.processes.borrow() {
             Processes::Postgresql(_) => String::new(),
             Processes::Process(partita) => partita.process.log_end(),
             Processes::Nodes(nodes) => nodes.log_end(),
         }
     }
+}
+
+fn one_process(directory: &TempDir) -> Partita {
+    Partita::start(directory.path(), WORKERS as u32).unwrap()
 }

@@ -6,9 +6,10 @@ use common::clock::{Clock, SystemClock};
 
 use super::Failure;
 use super::catalog_checks::{CatalogChecks, Contents};
-use super::script::Step;
+use super::messages::{self, SEPARATOR};
+use super::script::{CRASH, FAILOVER, Step};
 use super::servers::{Connection, EMPTY_SCHEMA, Server, Target};
-use crate::client::{Address, Answer, Client, ClientError, Report};
+use crate::client::{Answer, Client, ClientError, Report};
 use crate::partita_clauses::without_partita_clauses;
 
 /// A statement that nothing blocks ends within this time.
@@ -18,8 +19,6 @@ pub(super) const LOST: &str = "08003";
 /// The first and the longest pause before the server is asked whether a statement is blocked.
 const POLL_FIRST: Duration = Duration::from_millis(8);
 const POLL_MAX: Duration = Duration::from_millis(60);
-/// Separates a COPY statement from its rows, and those from each other.
-const COPY_ROW: &str = " <<< ";
 
 /// The answer to a statement, or its error.
 pub(super) type Outcome = Result<Answer, Box<Report>>;
@@ -37,8 +36,9 @@ pub(super) enum Progress {
 /// A connection, and whether it has a statement that has not ended.
 struct Session {
     connection: Connection,
-    address: Address,
     is_running: bool,
+    /// Whether its last step has listed messages.
+    has_messages: bool,
 }
 
 impl Session {
@@ -47,7 +47,7 @@ impl Session {
         if !is_alone {
             connection.client.execute("SET deadlock_timeout = '50ms'")?;
         }
-        Ok(Self { connection, address: server.address(at).clone(), is_running: false })
+        Ok(Self { connection, is_running: false, has_messages: false })
     }
 
     fn key(&self) -> (i32, i32) {
@@ -64,27 +64,30 @@ impl Session {
 }
 
 /// All sessions of a scenario, and a connection that watches them.
-pub(super) struct Sessions {
-    pub(super) target: Target,
+pub(super) struct Sessions<'a> {
+    server: &'a Server,
+    /// Whether single statements go through the extended protocol, as those of drivers do.
+    is_extended: bool,
     all: Vec<Session>,
     watcher: Option<Connection>,
     /// Receives the scenario's notifications, if it sends any.
     listener: Option<Client>,
 }
 
-impl Sessions {
+impl<'a> Sessions<'a> {
     /// Connects the sessions that these steps need.
-    pub(super) fn connect(server: &Server, steps: &[&Step]) -> Result<Self, Failure> {
+    pub(super) fn connect(server: &'a Server, steps: &[&Step]) -> Result<Self, Failure> {
         let count = steps.iter().map(|step| step.session + 1).max().unwrap_or(1);
         let listener = steps.iter().any(|step| step.has("notifies")).then(|| {
-            let mut client = Client::connect(server.address(1))?;
+            let mut client = Client::connect(&server.address(1))?;
             client.execute("LISTEN news").map(|_| client)
         });
         let refused = |error: ClientError| Failure::new("no connection", error.to_string());
         let all = (0..count).map(|at| Session::connect(server, at, count == 1));
         let watcher = (count > 1).then(|| server.connect(0));
         Ok(Self {
-            target: server.target,
+            server,
+            is_extended: steps.iter().any(|step| step.has("extended")),
             all: all.collect::<Result<_, _>>().map_err(refused)?,
             watcher: watcher.transpose().map_err(refused)?,
             listener: listener.transpose().map_err(refused)?,
@@ -107,27 +110,57 @@ impl Sessions {
 
     /// Sends a step. In place of Partita's own changes, PostgreSQL only takes a snapshot.
     pub(super) fn begin(&mut self, step: &Step) {
-        let sql = match self.target {
-            Target::Postgresql if step.has("own") && step.sql.starts_with("SET") => String::new(),
-            Target::Postgresql if step.has("own") => "SELECT".to_owned(),
-            Target::Postgresql => without_partita_clauses(&step.sql),
-            Target::Process | Target::Nodes => step.sql.clone(),
+        let is_postgresql = self.server.target == Target::Postgresql;
+        let has_messages = messages::are_listed(&step.sql);
+        let text = match step.sql.as_str() {
+            CRASH => self.crash().to_owned(),
+            FAILOVER => {
+                self.server.fail_over(self.count());
+                String::new()
+            }
+            sql if !is_postgresql || has_messages => sql.to_owned(),
+            sql if step.has("own") && sql.starts_with("SET") => String::new(),
+            _ if step.has("own") => "SELECT".to_owned(),
+            sql => without_partita_clauses(sql),
+        };
+        let (sql, rows) = match text.split_once(SEPARATOR) {
+            Some((copy, rows)) => (copy, Some(rows.replace(SEPARATOR, "\n") + "\n")),
+            None => (text.as_str(), None),
         };
         let session = &mut self.all[step.session];
         let client = &mut session.connection.client;
         // A lost connection shows when the answer is read.
-        _ = match sql.split_once(COPY_ROW) {
-            Some((copy, rows)) => client.begin(copy, Some(&(rows.replace(COPY_ROW, "\n") + "\n"))),
-            None => client.begin(&sql, None),
+        _ = if has_messages {
+            client.begin_messages(messages::listed(&text, is_postgresql))
+        } else if self.is_extended && !sql.contains(';') {
+            client.begin_messages(messages::of_statement(sql, rows.as_deref()))
+        } else {
+            client.begin(sql, rows.as_deref())
         };
         session.is_running = true;
+        session.has_messages = has_messages;
+    }
+
+    /// Restarts the server of a lone session that is outside a block. Returns the statement that
+    /// makes a session of PostgreSQL lose what a new connection lacks.
+    fn crash(&mut self) -> &'static str {
+        let is_alone = self.count() == 1 && self.listener.is_none();
+        if is_alone && self.status(0) == 'I' && self.server.target != Target::Postgresql {
+            self.server.restart(0);
+            self.all[0] = Session::connect(self.server, 0, true).unwrap();
+        }
+        "DISCARD ALL"
     }
 
     /// The outcome of a session's statement, if it ends within the limit.
     pub(super) fn end_within(&mut self, session: usize, limit: Duration) -> Option<Outcome> {
         let session = &mut self.all[session];
-        let answer = session.connection.client.answer_within(limit)?;
+        let answers = session.connection.client.answers_within(limit)?;
         session.is_running = false;
+        let answer = answers.map(|mut answers| match session.has_messages {
+            true => messages::joined(answers),
+            false => answers.pop().unwrap_or_default(),
+        });
         Some(answer.map_err(|error| match error {
             ClientError::Server(report) => report,
             ClientError::Connection(error) => lost(&error.to_string()),
@@ -182,7 +215,7 @@ impl Sessions {
     }
 
     pub(super) fn cancel(&self, session: usize) {
-        _ = Client::cancel(&self.all[session].address, self.all[session].key());
+        _ = Client::cancel(&self.server.address(session), self.all[session].key());
     }
 
     /// The type and the table of the lock that a session of PostgreSQL waits for. The type is
@@ -198,7 +231,7 @@ impl Sessions {
     }
 
     /// Ends all transactions, and drops what the scenario has created.
-    pub(super) fn clean_up(mut self, server: &Server) -> Result<(), Failure> {
+    pub(super) fn clean_up(mut self) -> Result<(), Failure> {
         // Idle sessions come first, because the others wait for them.
         let mut order: Vec<usize> = (0..self.count()).collect();
         order.sort_by_key(|session| self.all[*session].is_running);
@@ -218,7 +251,7 @@ impl Sessions {
             Failure::new(format!("the schema cannot be dropped: {}", report.code), report.message)
         })?;
         let connections = self.all.into_iter().map(|session| session.connection);
-        connections.chain(self.watcher).for_each(|connection| server.take_back(connection));
+        connections.chain(self.watcher).for_each(|connection| self.server.take_back(connection));
         Ok(())
     }
 

@@ -60,7 +60,7 @@ impl Trials {
                 Err(failure) => trial.failure = Some(failure),
             }
             trial.history = history;
-            sessions.clean_up(&self.subject)
+            sessions.clean_up()
         });
         if let Err(failure) = cleaned {
             let failure = trial.failure.get_or_insert(failure);
@@ -84,9 +84,9 @@ impl Trials {
         &self,
         steps: &[&Step],
         history: &History,
-        sessions: &mut Sessions,
+        sessions: &mut Sessions<'_>,
     ) -> Result<bool, Failure> {
-        let is_partita = sessions.target != Target::Postgresql;
+        let is_partita = self.subject.target != Target::Postgresql;
         invariants::errors_are_proper(history)?;
         invariants::snapshots_stay(history)?;
         invariants::values_are_drawn_once(history)?;
@@ -122,7 +122,7 @@ impl Trials {
             comparison.serial()?;
         }
         if history.has("dump") && history.allows("dump") {
-            invariants::dump_restores(self.subject.address(0), &self.checks)?;
+            invariants::dump_restores(&self.subject.address(0), &self.checks)?;
         }
         Ok(is_confirmed)
     }
