@@ -254,7 +254,7 @@ fn read_scalar(input: &mut Input<'_>, ty: SqlType) -> Result<Datum, ValueError> 
         Scalar::Jsonpath => Datum::Text(read_jsonpath(input)?),
 
         Scalar::Xml => Datum::Text(crate::xml::parse(read_text(input.all())?, false)?),
-        Scalar::Name => Datum::Text(text_input::truncate_name(read_text(input.all())?).to_owned()),
+        Scalar::Name => Datum::Text(read_name(input.all())?.to_owned()),
         Scalar::Text
         | Scalar::Varchar
         | Scalar::Bpchar
@@ -311,6 +311,23 @@ fn read_time(micros: i64) -> Result<i64, ValueError> {
 fn read_interval(input: &mut Input<'_>) -> Result<Interval, ValueError> {
     let (micros, days, months) = (input.i64()?, input.i32()?, input.i32()?);
     Ok(Interval { months, days, micros })
+}
+
+/// Unlike the text of a name, its binary form is not truncated.
+fn read_name(bytes: &[u8]) -> Result<&str, ValueError> {
+    let name = read_text(bytes)?;
+    if name.len() <= text_input::NAME_BYTES_MAX {
+        return Ok(name);
+    }
+    Err(ValueError::Other {
+        sqlstate: SqlState::NAME_TOO_LONG,
+        message: "identifier too long".to_owned(),
+        detail: Some(format!(
+            "Identifier must be less than {} characters.",
+            text_input::NAME_BYTES_MAX + 1
+        )),
+        hint: None,
+    })
 }
 
 fn read_json(bytes: &[u8]) -> Result<&str, ValueError> {

@@ -23,7 +23,7 @@ use crate::value::byte_forms;
 use crate::value::typmod::apply_typmod;
 
 /// The most bytes of a value of type name.
-const NAME_BYTES_MAX: usize = 63;
+pub(super) const NAME_BYTES_MAX: usize = 63;
 
 /// Reads a value of a type from its text form and fits it to the type's modifier as an assignment
 /// does.

@@ -153,6 +153,13 @@ fn text_forms_are_postgresqls() {
     assert!(wrong.is_empty(), "{} of {count}:\n{}", wrong.len(), wrong.join("\n"));
 }
 
+#[test]
+fn a_binary_name_is_not_truncated() {
+    let read = |length| binary::parse(&vec![b'a'; length], Scalar::Name.into());
+    assert_eq!(read(63).unwrap(), Datum::Text("a".repeat(63)));
+    assert_eq!(read(64).unwrap_err().sqlstate().as_str(), "42622");
+}
+
 /// What was read survives the binary form, and the text form where that is exact.
 fn check_round_trips(
     value: &Datum,
