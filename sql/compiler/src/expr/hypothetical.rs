@@ -66,8 +66,10 @@ impl Compiler<'_> {
 /// Whether a row stands before the hypothetical one, which it does by the first key in which they
 /// differ, and whether it is its peer.
 fn position(function: &Aggregate) -> (Tree, Tree) {
-    let is = |value: &Tree, test, negated| {
-        Tree::boolean(Kind::Is { value: Box::new(value.clone()), test, negated })
+    // IS NULL would look at the fields of a composite value, which a sort does not.
+    let is_null = |value: &Tree, holds| {
+        let operands = vec![value.clone(), Tree::new(Kind::Constant(Datum::Null), value.ty)];
+        Tree::boolean(Kind::IsDistinct { operands, negated: holds })
     };
     let (mut earlier, mut equal) = (Vec::new(), Vec::new());
     for (value, SortItem { value: key, descending, nulls_first, .. }) in
@@ -76,11 +78,10 @@ fn position(function: &Aggregate) -> (Tree, Tree) {
         let operands = vec![key.clone(), value.clone()];
         let operator =
             Operator { symbol: if *descending { ">" } else { "<" }.to_owned(), oid: None };
-        let by_value =
-            is(&Tree::boolean(Kind::Operator(operator, operands.clone())), Test::True, false);
+        let is_less = Box::new(Tree::boolean(Kind::Operator(operator, operands.clone())));
+        let by_value = Tree::boolean(Kind::Is { value: is_less, test: Test::True, negated: false });
         let (null, other) = if *nulls_first { (key, value) } else { (value, key) };
-        let by_null =
-            Tree::connected(false, vec![is(null, Test::Null, false), is(other, Test::Null, true)]);
+        let by_null = Tree::connected(false, vec![is_null(null, true), is_null(other, false)]);
         let precedes = Tree::connected(true, vec![by_value, by_null]);
         earlier.push(Tree::connected(false, equal.iter().cloned().chain([precedes]).collect()));
         equal.push(Tree::boolean(Kind::IsDistinct { operands, negated: true }));
