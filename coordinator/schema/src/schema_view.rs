@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use batch::access::table::PartitaTable;
 use batch::access::table_tree::TableTree;
 use batch::sampled_table::SampledTable;
+use binder::definitions::default_in_view;
 use binder::schema::{
     CatalogView, CheckOption, ColumnInfo, InsteadOf, Provider, RelationInfo, RelationKind,
     RowSecurity, RuleInfo, UniqueKey, ViewInfo,
@@ -457,7 +458,7 @@ impl CatalogView for SchemaView {
         if let Some(view) = self.state.view_named(schema, name) {
             let mut info = view_info(&view, schema);
             for column in info.columns.iter_mut().filter(|column| column.default.is_none()) {
-                column.default = column.ty.alias_oid().and_then(|it| self.domain_default(it));
+                column.default = default_in_view(column.ty, self.state.user_types());
             }
             info.view =
                 info.view.map(|own| rules::with_replaced_changes(&self.state, view.oid, own));

@@ -7,14 +7,16 @@ mod unresolved;
 
 use std::sync::Arc;
 
+use common::datum::Datum;
 use common::definitions::{Stored, StoredTree};
 use common::error::Report;
 use common::types::SqlType;
+use common::user_types::UserTypes;
 use functions::context::{ParameterTypes, SessionSettings};
 use syntax::ast::{self, Ident, ObjectName, visit};
 use syntax::parse::parse_stored_expression;
 use tree::stored::{Decoded, decode, encode};
-use tree::{Expr, Item, ItemId, Kind, Query};
+use tree::{CastKind, Expr, Item, ItemId, Kind, Query};
 
 pub use self::unresolved::unresolved;
 use crate::context::Binder;
@@ -34,6 +36,30 @@ pub fn to_store(
         _ => Binder::new(&NoCatalog, settings, &ParameterTypes::default())
             .to_store(expr, rows, wanted),
     }
+}
+
+/// What a domain over another stores if it has no default, and must not follow its base. Unlike an
+/// explicit DEFAULT NULL, it has an assignment cast.
+pub fn absent_default(base: SqlType) -> Result<Stored, Report> {
+    let ty = base.without_alias().without_typmod();
+    let null = Box::new(Expr::new(Kind::Constant(Datum::Null), ty));
+    encode(Expr::new(Kind::Cast(null, CastKind::Assignment), ty), &[])
+}
+
+/// The default that the column of a view has from its type. Without one, that of the table applies.
+/// As in PostgreSQL, NULL counts as none unless it needs a cast to the domain's base.
+pub fn default_in_view(ty: SqlType, types: &UserTypes) -> Option<Stored> {
+    let chain = types.domain_chain(ty.alias_oid()?);
+    let domain = chain.iter().filter_map(|it| it.domain()).find(|it| it.default.is_some())?;
+    let is_plain = domain.over.is_none() && domain.base == domain.base.without_typmod();
+    let is_none = |stored: &Stored| {
+        let Stored::Tree(stored) = stored else { return false };
+        decode(stored, types).is_ok_and(|Decoded { tree, .. }| match &tree.kind {
+            Kind::Cast(value, CastKind::Assignment) => value.is_null(),
+            _ => tree.is_null() && is_plain && tree.ty == domain.base,
+        })
+    };
+    domain.default.clone().filter(|default| !is_none(default))
 }
 
 /// The columns that an expression reads, each once.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use binder::definitions::to_store;
+use binder::definitions::{absent_default, to_store};
 use binder::expr::type_name::{NamedType, named_type};
 use catalog::state::changes::Change;
 use common::definitions::Stored;
@@ -18,7 +18,7 @@ use functions::context::SessionSettings;
 use rpc::worker_api::LockMode;
 use schema::names::collation_name;
 use schema::privileges::check_expression;
-use syntax::ast::{Expr, Literal, ObjectName, Select, Source, TypeName};
+use syntax::ast::{Expr, ObjectName, Select, Source, TypeName};
 use syntax::statement::user_type::{DomainChange, VALUE};
 use syntax::table::constraint::{Constraint, ConstraintKind, Key};
 use syntax::table::create::ColumnDefinition;
@@ -235,8 +235,8 @@ fn kept_defaults(
         let mut ty = UserType::clone(ty);
         let UserTypeKind::Domain(domain) = &mut ty.kind else { continue };
         if domain.over == Some(base.oid) && domain.default.is_none() {
-            let null = || stored_default(&Literal::Null.into(), &ty.name, domain.base, context);
-            domain.default = Some(base_default(session, domain).map_or_else(null, Ok)?);
+            let absent = || absent_default(domain.base);
+            domain.default = Some(base_default(session, domain).map_or_else(absent, Ok)?);
             changes.push(Change::AlterType(ty));
         }
     }
@@ -266,11 +266,12 @@ async fn change(
             }
             domain.not_null = *is_not_null;
         }
-        DomainChange::SetDefault(value) => {
-            let null = base_default(session, domain).map(|_| Literal::Null.into());
-            domain.default = (value.as_ref().or(null.as_ref()))
-                .map(|it| stored_default(it, name, domain.base, context))
-                .transpose()?
+        DomainChange::SetDefault(Some(value)) => {
+            domain.default = Some(stored_default(value, name, domain.base, context)?);
+        }
+        DomainChange::SetDefault(None) => {
+            let absent = base_default(session, domain).map(|_| absent_default(domain.base));
+            domain.default = absent.transpose()?;
         }
         DomainChange::AddConstraint(Constraint {
             name: called,

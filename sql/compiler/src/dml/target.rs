@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use binder::definitions::default_in_view;
 use binder::schema::{RelationInfo, RelationKind};
 use common::error::Report;
 use tree::RelationRef;
@@ -54,9 +55,7 @@ impl Compiler<'_> {
         }
         let columns = Arc::make_mut(&mut info).columns.iter_mut();
         for column in columns.filter(|column| column.default.is_none()) {
-            let Some(domain) = column.ty.alias_oid() else { continue };
-            let domains = self.settings.types.domain_chain(domain);
-            column.default = domains.into_iter().find_map(|ty| ty.domain()?.default.clone());
+            column.default = default_in_view(column.ty, &self.settings.types);
         }
         info
     }
