@@ -38,7 +38,7 @@ pub(crate) fn delegated_columns(
     {
         return Some(Arc::clone(executed.columns()));
     }
-    statements::fetched(session, prepared).map(|cursor| Arc::clone(&cursor.columns))
+    session.cursors.get(statements::fetched(prepared)?).map(|cursor| Arc::clone(&cursor.columns))
 }
 
 /// Runs a utility statement.

@@ -9,8 +9,7 @@ use common::ids::Oid;
 use common::sqlstate::SqlState;
 use common::types::SqlType;
 use common::user_types::UserTypes;
-use executor::cursors::Cursor;
-use executor::cursors::duplicate;
+use executor::cursors::{Cursor, duplicate, statements};
 use executor::prepared::Prepared;
 use executor::session::prepared_statements::{PREPARED_MAX, PreparedStatement};
 use executor::transcoder::Transcoder;
@@ -220,7 +219,12 @@ impl Client {
                 ));
             }
         };
-        match utility::delegated_columns(&self.session, prepared) {
+        // A portal becomes a cursor only when its first FETCH runs.
+        let of_portal = || {
+            let fetched = self.portals.get(statements::fetched(prepared)?)?;
+            Some(Arc::clone(fetched.prepared.columns()))
+        };
+        match utility::delegated_columns(&self.session, prepared).or_else(of_portal) {
             Some(columns) if !columns.is_empty() => {
                 describe(&mut self.connection, &columns, formats)?
             }

@@ -285,9 +285,7 @@ impl Client {
         if let Some(name) = statements::named(&portal.prepared).map(str::to_owned) {
             Box::pin(self.adopt(&name, closes(&portal.prepared))).await?;
         }
-        if portal.search_path.take().is_some_and(|it| it != *self.session.settings.search_path()) {
-            self.require_same_objects(&portal.prepared)?;
-        }
+        self.require_same_objects(portal)?;
         self.session.wants_batches = max_rows > 0;
         if let Some(declare) = statements::declared(&portal.prepared)
             && self.portals.contains_key(&declare.name)
@@ -318,7 +316,11 @@ impl Client {
 
     /// A statement's names are resolved when it starts. Refuses one whose names now lead to other
     /// objects than when its portal was bound.
-    fn require_same_objects(&self, then: &Prepared) -> Result<(), Report> {
+    fn require_same_objects(&self, portal: &mut Portal) -> Result<(), Report> {
+        if portal.search_path.take().is_none_or(|it| it == *self.session.settings.search_path()) {
+            return Ok(());
+        }
+        let then = &portal.prepared;
         let declared = self.session.current_types(&then.bound.parameters);
         let declared = declared.iter().copied().map(Some).collect();
         let now = self.session.prepare(&then.as_prepared(), declared)?;
@@ -362,6 +364,7 @@ impl Client {
     async fn start_for_cursor(&mut self, portal: &mut Portal) -> Result<(), Failure> {
         let State::Ready(parameters) = &mut portal.state else { return Ok(()) };
         let parameters = std::mem::take(parameters);
+        self.require_same_objects(portal)?;
         let guard = Guard::new(&self.session, writes(&portal.prepared));
         // What it writes commits with the statement that has named it.
         self.session.open_block(true);

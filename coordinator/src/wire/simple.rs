@@ -93,8 +93,8 @@ impl Client {
         text: Option<&str>,
     ) -> Result<(), Failure> {
         // Rows of a binary cursor are binary here too.
-        let fetched =
-            statements::fetched(&self.session, &prepared).filter(|cursor| cursor.is_binary);
+        let fetched = statements::fetched(&prepared).and_then(|it| self.session.cursors.get(it));
+        let fetched = fetched.filter(|cursor| cursor.is_binary);
         let formats = fetched.map(|cursor| Formats::of_cursor(&cursor)).unwrap_or_default();
         let mut portal = Portal::new(prepared, parameters, formats).under(guard);
         self.answer(&mut portal, Request::Simple, text).await

@@ -59,7 +59,10 @@ fn a_later_search_path_does_not_divert_a_portal() {
     let mut raw = in_block(&partita);
     reply(&mut raw, &bind("same", "DELETE FROM public.t"), '2');
     reply(&mut raw, &bind("other", "DELETE FROM t"), '2');
-    reply(&mut raw, &query("SET LOCAL search_path = s"), 'C');
+    reply(&mut raw, &bind("fetched", "TABLE t"), '2');
+    reply(&mut raw, &query("SET LOCAL search_path = s; SAVEPOINT s"), 'C');
+    assert_eq!(reply(&mut raw, &query("FETCH fetched"), 'E').field(b'C'), "0A000");
+    reply(&mut raw, &query("ROLLBACK TO s"), 'C');
     reply(&mut raw, &execute("same", 0), 'C');
     assert_eq!(reply(&mut raw, &execute("other", 0), 'E').field(b'C'), "0A000");
 }

@@ -140,5 +140,8 @@ pub(super) fn started_by_fetch() -> Vec<Turn> {
         turns.extend([query(begin), bind("p", statement), query(last), query("COMMIT")]);
         turns.push(query("SELECT count(*) FROM child"));
     }
+    // The description of the first FETCH has the portal's columns.
+    let fetch = [unsynced("", "FETCH ALL FROM p"), message(b'D', b"P\0"), execute("", 0)].concat();
+    turns.extend([query("BEGIN"), bind("p", "SELECT 1 AS one"), fetch, query("COMMIT")]);
     turns
 }

@@ -37,11 +37,11 @@ pub fn declared(prepared: &Prepared) -> Option<&BoundDeclare> {
     if let BoundCursor::Declare(declare) = cursor.as_ref() { Some(declare) } else { None }
 }
 
-/// The cursor whose rows a statement shows.
-pub fn fetched(session: &SessionState, prepared: &Prepared) -> Option<Arc<Cursor>> {
+/// The name of the cursor or the portal whose rows a statement shows.
+pub fn fetched(prepared: &Prepared) -> Option<&str> {
     let BoundStatement::Cursor(cursor) = &prepared.bound.statement else { return None };
     match cursor.as_ref() {
-        BoundCursor::Fetch { name, is_move: false, .. } => session.cursors.get(name),
+        BoundCursor::Fetch { name, is_move: false, .. } => Some(name),
         _ => None,
     }
 }
