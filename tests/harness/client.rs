@@ -465,7 +465,9 @@ impl Drop for Client {
 }
 
 fn row(body: &DataRowBody) -> std::io::Result<Vec<Option<String>>> {
-    let text =
-        |range: std::ops::Range<usize>| String::from_utf8_lossy(&body.buffer()[range]).into_owned();
+    let text = |range: std::ops::Range<usize>| {
+        let bytes = &body.buffer()[range];
+        str::from_utf8(bytes).map_or_else(|_| bytes.escape_ascii().to_string(), str::to_owned)
+    };
     body.ranges().map(|range| Ok(range.map(text))).collect()
 }

@@ -184,6 +184,9 @@ impl Comparison<'_> {
                 sessions.begin(&event.step);
             }
             let Progress::Ended(expected) = sessions.settle(event.step.session, STEP_LIMIT) else {
+                if self.history.has_lost_locks(at) {
+                    return Verdict::Open;
+                }
                 return missing_wait(sessions, event, &events[..at]);
             };
             if is_refused || event.step.has("own") {
@@ -229,9 +232,9 @@ impl Comparison<'_> {
             Err(failure) => return Verdict::Different(failure),
         };
         let mut verdict = Verdict::Equal;
-        if self.history.events.iter().any(logs_before_wait)
-            && let Some((log, found)) = expected.get_mut(LOG_ROWS).zip(self.contents.get(LOG_ROWS))
-            && remove_further_notes(log, found)
+        let waits = self.history.events.iter().filter(|it| logs_before_wait(it)).count();
+        if let Some((log, found)) = expected.get_mut(LOG_ROWS).zip(self.contents.get(LOG_ROWS))
+            && remove_further_notes(log, found, waits)
         {
             verdict = Verdict::Open;
         }
@@ -243,6 +246,7 @@ impl Comparison<'_> {
         let event = &self.history.events[at];
         let is_ordered = event.step.has("ordered") || self.history.has("orders");
         let class = match (expected, &event.outcome) {
+            (Ok(_), Ok(_)) if event.step.sql == FAILOVER => return Verdict::Equal,
             (Ok(_), Ok(_))
                 if shares_key_after_wait(self.history, event)
                     && shown(expected) != shown(&event.outcome) =>
@@ -316,9 +320,7 @@ impl Comparison<'_> {
 fn missing_wait(sessions: &mut Sessions<'_>, event: &Event, earlier: &[Event]) -> Verdict {
     let step = &event.step;
     let has_rows = event.outcome.as_ref().is_ok_and(|answer| answer.count() > 0);
-    // A failover frees locks, and their holders then fail.
-    let has_lost_locks = earlier.iter().any(|it| it.step.sql == FAILOVER);
-    if !has_rows || event.wait != Wait::No || has_lost_locks {
+    if !has_rows || event.wait != Wait::No {
         return Verdict::Open;
     }
     let open = open_steps(earlier, step);

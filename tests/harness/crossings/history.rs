@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::script::Step;
+use super::script::{FAILOVER, Step};
 use super::sessions::Outcome;
 use crate::client::Answer;
 
@@ -60,6 +60,11 @@ pub(super) struct Event {
 impl Event {
     pub(super) fn may_release_locks(&self) -> bool {
         self.status != 'T' || self.step.sql.starts_with("ROLLBACK")
+    }
+
+    /// Whether it has killed a node, which only a cluster with an unused one lets it do.
+    fn is_failover(&self) -> bool {
+        self.step.sql == FAILOVER && self.outcome.as_ref().is_ok_and(|it| !it.tag.is_empty())
     }
 
     /// The SQLSTATE of its error, or nothing.
@@ -139,6 +144,33 @@ impl History {
     /// Whether a check applies: no step has made its claim untrue.
     pub(super) fn allows(&self, check: &str) -> bool {
         !self.has(&format!("no:{check}"))
+    }
+
+    /// The position of one of its events.
+    pub(super) fn position(&self, event: &Event) -> usize {
+        self.events.iter().position(|it| std::ptr::eq(it, event)).unwrap()
+    }
+
+    /// Whether a node has failed during the transaction that a session has when the step at this
+    /// position ends.
+    pub(super) fn has_met_failover(&self, session: usize, at: usize) -> bool {
+        let own = self.events[..=at].iter().enumerate().rev();
+        let own = own.filter(|(_, it)| it.step.session == session);
+        let first = own.take_while(|(position, it)| *position == at || it.status != 'I').last();
+        first.is_some_and(|(_, it)| self.events[it.begun..at].iter().any(Event::is_failover))
+    }
+
+    /// Whether a failover may have freed another session's locks before the step at this position.
+    /// Their holder must not commit then.
+    pub(super) fn has_lost_locks(&self, at: usize) -> bool {
+        let committed = self.committed();
+        let commits = |session: usize| {
+            let mut own =
+                committed.iter().filter(|it| self.events[it.ended].step.session == session);
+            own.any(|it| it.begun <= at && at <= it.ended)
+        };
+        let others = open_steps(&self.events[..at], &self.events[at].step);
+        others.iter().any(|it| self.has_met_failover(it.session, at) && !commits(it.session))
     }
 
     pub(super) fn has_several_sessions(&self) -> bool {

@@ -275,13 +275,18 @@ pub(super) fn logs_before_wait(event: &Event) -> bool {
         && [" LOOP UPDATE ", "x.n + note("].iter().all(|words| event.step.sql.contains(words))
 }
 
-/// Removes the calls of `note` that only PostgreSQL has logged. Returns whether there were any.
-pub(super) fn remove_further_notes(expected: &mut Answer, found: &Answer) -> bool {
-    let count = expected.rows.len();
+/// Removes the calls of `note` that only PostgreSQL has logged, at most one for each of so many
+/// waits. Returns whether there were any.
+pub(super) fn remove_further_notes(expected: &mut Answer, found: &Answer, waits: usize) -> bool {
+    let mut removed = 0;
     let mut unmatched: Vec<_> = found.rows.iter().collect();
     expected.rows.retain(|row| {
         let partner = unmatched.iter().position(|it| *it == row);
-        partner.map(|at| unmatched.swap_remove(at)).is_some() || row[0].as_deref() != Some("note")
+        let is_further = partner.map(|at| unmatched.swap_remove(at)).is_none()
+            && row[0].as_deref() == Some("note")
+            && removed < waits;
+        removed += usize::from(is_further);
+        !is_further
     });
-    expected.rows.len() < count
+    removed > 0
 }

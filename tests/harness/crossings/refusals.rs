@@ -3,7 +3,6 @@
 //! PostgreSQL's answer.
 
 use super::history::{Event, History, Isolation, Wait};
-use super::script::FAILOVER;
 
 /// The lines of that file: a SQLSTATE, and words that the message must have.
 #[derive(Debug)]
@@ -25,7 +24,9 @@ impl Refusals {
         };
         match report.code.as_str() {
             _ if event.step.has("own") => true,
-            "40001" if has_met_failover(history, event) => true,
+            "40001" if history.has_met_failover(event.step.session, history.position(event)) => {
+                true
+            }
             "40001" | "40P01" | "55P03" | "57014" if !history.has_several_sessions() => false,
             "40001" if event.isolation != Isolation::ReadCommitted => true,
             // A cursor has the old keys, and a stable function the snapshot from before its wait.
@@ -40,6 +41,8 @@ impl Refusals {
             "55006" if report.message.contains("active queries") => ["DECLARE u", "declarative"]
                 .iter()
                 .all(|words| history.events.iter().any(|it| it.step.sql.contains(words))),
+            // Its Parse has not waited for the change of the columns, as PostgreSQL's does.
+            "0A000" if report.message.starts_with("cached plan") => event.wait == Wait::Blocked,
             "23505" if is_beside_unique_build(history, event) => true,
             "40P01" | "55P03" | "57014" => true,
             // A limit concerns what is stored, and no query.
@@ -49,18 +52,9 @@ impl Refusals {
     }
 }
 
-/// Whether a node has failed during a step, or earlier in its block.
-fn has_met_failover(history: &History, event: &Event) -> bool {
-    let earlier = history.events.iter().take_while(|it| !std::ptr::eq(*it, event));
-    let earlier: Vec<&Event> = earlier.collect();
-    let ends_block = |it: &&Event| it.step.session == event.step.session && it.status == 'I';
-    let begun = earlier.iter().rposition(ends_block).map_or(0, |at| at + 1);
-    earlier[begun..].iter().any(|it| it.step.sql == FAILOVER)
-}
-
 /// Whether a step has ended during the build of a unique index, which refuses duplicates already.
 fn is_beside_unique_build(history: &History, event: &Event) -> bool {
-    let at = history.events.iter().position(|it| std::ptr::eq(it, event)).unwrap();
+    let at = history.position(event);
     let builds = |it: &Event| it.begun <= at && it.step.sql.starts_with("CREATE UNIQUE INDEX");
     history.events[at + 1..].iter().any(builds)
 }

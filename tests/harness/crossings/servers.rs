@@ -103,11 +103,13 @@ impl Server {
         }
     }
 
-    /// Restarts a node that none of so many sessions uses, if there is one.
-    pub(super) fn fail_over(&self, sessions: usize) {
-        if self.target == Target::Nodes && sessions < WORKERS {
+    /// Restarts a node that none of so many sessions uses. Returns whether there is one.
+    pub(super) fn fail_over(&self, sessions: usize) -> bool {
+        let has_unused = self.target == Target::Nodes && sessions < WORKERS;
+        if has_unused {
             self.restart(WORKERS - 1);
         }
+        has_unused
     }
 
     /// A connection in the state of a new one.

@@ -114,10 +114,9 @@ impl<'a> Sessions<'a> {
         let has_messages = messages::are_listed(&step.sql);
         let text = match step.sql.as_str() {
             CRASH => self.crash().to_owned(),
-            FAILOVER => {
-                self.server.fail_over(self.count());
-                String::new()
-            }
+            // The tag of this statement, which takes no snapshot, shows that a node has failed.
+            FAILOVER if self.server.fail_over(self.count()) => "SHOW TimeZone".to_owned(),
+            FAILOVER => String::new(),
             sql if !is_postgresql || has_messages => sql.to_owned(),
             sql if step.has("own") && sql.starts_with("SET") => String::new(),
             _ if step.has("own") => "SELECT".to_owned(),

@@ -55,7 +55,8 @@ FROM (
 -- constraint foreign-key: each valid foreign key finds its parents.
 SELECT conname, format('SELECT w FROM (SELECT * FROM %s OFFSET 0) x WHERE %s AND NOT EXISTS (SELECT FROM (SELECT * FROM %s OFFSET 0) y WHERE %s)',
     child, format(CASE confmatchtype WHEN 'f' THEN 'num_nonnulls(%s) > 0' ELSE 'num_nulls(%s) = 0' END, string_agg(format('x.%I', a.attname), ', ')),
-    parent, string_agg(format('y.%I = x.%I%s', b.attname, a.attname, CASE b.atttypid WHEN 'bpchar'::regtype THEN '::bpchar' END), ' AND '))
+    parent, string_agg(format('y.%I = x.%I%s', b.attname, a.attname, CASE WHEN b.atttypid = 'bpchar'::regtype THEN '::bpchar'
+        WHEN (a.atttypid, b.atttypid) = ('numeric'::regtype, 'real'::regtype) THEN '::real' END), ' AND '))
 FROM (
     SELECT conname, confmatchtype, conrelid, confrelid, unnest(conkey) AS child_key, unnest(confkey) AS parent_key,
         CASE c.relkind WHEN 'p' THEN '' ELSE 'ONLY ' END || quote_ident(c.relname) AS child,
