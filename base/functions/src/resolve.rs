@@ -55,7 +55,7 @@ pub use self::common_types::{CASE_WITH_ELSE, common_type, to_boolean, unify};
 pub use self::named_arguments::arrange as arrange_named_arguments;
 pub use self::quantified::{any_all, as_array, in_list};
 pub use self::quantified_rows::{any_all_rows, comparison_keys};
-pub use self::row_counts::row_count;
+pub use self::row_counts::{row_count, row_count_in_condition};
 pub use self::samples::{sample_percentage, sample_seed, sample_size};
 pub use self::set_returning::{defined_record_set, is_defined_record_set};
 pub use self::set_returning::{is_set_returning, set_returning};

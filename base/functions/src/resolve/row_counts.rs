@@ -3,7 +3,7 @@
 use common::datum::Datum;
 use common::sqlstate::SqlState;
 use common::types::Scalar;
-use datafusion::logical_expr::lit;
+use datafusion::logical_expr::{Expr, lit};
 use types::error::ValueError;
 
 use crate::definition::{Definition, fail, row};
@@ -26,18 +26,25 @@ pub fn row_count(count: TypedExpr, clause: &str) -> Result<TypedExpr> {
         checked(known, clause)?;
     }
     // What parameters decide is looked at when the limit becomes an operator.
-    if !has_subquery(&count.expr) && !count.expr.contains_outer() && !count.expr.is_volatile() {
+    if !is_computed(&count.expr) {
         return Ok(count);
     }
-    Ok(TypedExpr::new(
-        call_hidden(
-            CHECKED,
-            vec![count.ty, Scalar::Text.into()],
-            count.ty,
-            vec![count.expr, lit(clause)],
-        ),
-        count.ty,
-    ))
+    Ok(TypedExpr::new(with_check(count.expr, clause), count.ty))
+}
+
+/// A [`row_count`] for a limit that becomes a condition, so that no operator checks its parameters.
+pub fn row_count_in_condition(count: Expr, clause: &str) -> Expr {
+    let is_checked = is_computed(&count) || constant(&count, Scalar::Int8.into()).is_some();
+    if is_checked { count } else { with_check(count, clause) }
+}
+
+fn is_computed(count: &Expr) -> bool {
+    has_subquery(count) || count.contains_outer() || count.is_volatile()
+}
+
+fn with_check(count: Expr, clause: &str) -> Expr {
+    let ty = Scalar::Int8.into();
+    call_hidden(CHECKED, vec![ty, Scalar::Text.into()], ty, vec![count, lit(clause)])
 }
 
 fn checked(count: i64, clause: &str) -> Result<Datum, ValueError> {

@@ -67,6 +67,8 @@ impl Compiler<'_> {
         skip: Option<Expr>,
         with_ties: bool,
     ) -> Result<Relation> {
+        let fetch = fetch.map(|count| resolve::row_count_in_condition(count, "LIMIT"));
+        let skip = skip.map(|count| resolve::row_count_in_condition(count, "OFFSET"));
         let (Relation { mut plan, columns }, mut late) = (relation, Vec::new());
         let order = sort_keys(&plan.relation).to_vec();
         // What is computed after the sort is not computed for rows beyond the limit.
