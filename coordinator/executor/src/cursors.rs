@@ -8,9 +8,12 @@
 //! through the transaction's own changes ([`MovedRows`]), but not through those of others
 //! (`lost_rows`).
 
+mod digest;
+mod lazy_parts;
 pub(crate) mod lost_rows;
 pub mod paced;
 pub mod pinned;
+mod readers;
 pub(crate) mod relocking;
 mod reopening;
 pub(crate) mod scroll;

@@ -116,6 +116,11 @@ impl SessionRoles {
         self.role.as_ref().map_or("none", |role| &role.name)
     }
 
+    /// Whether the current role is the owner of a running function.
+    pub fn has_definer(&self) -> bool {
+        self.definer.is_some()
+    }
+
     /// The same with the privileges of a function's owner.
     #[must_use]
     pub fn with_definer(&self, definer: Identity) -> Self {

@@ -421,9 +421,13 @@ impl Settings {
 
     /// Whether the current role and the custom settings are the same.
     pub fn has_identity_of(&self, other: &Self) -> bool {
+        self.roles.current() == other.roles.current() && self.has_custom_settings_of(other)
+    }
+
+    /// Whether the custom settings are the same.
+    pub fn has_custom_settings_of(&self, other: &Self) -> bool {
         let is_custom = |(name, _): &(&String, &String)| definition(name).is_none();
-        self.roles.current() == other.roles.current()
-            && self.values.iter().filter(is_custom).eq(other.values.iter().filter(is_custom))
+        self.values.iter().filter(is_custom).eq(other.values.iter().filter(is_custom))
     }
 
     /// Records the value of a setting that the server's configuration decides.

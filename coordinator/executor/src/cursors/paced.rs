@@ -86,6 +86,11 @@ impl PacedRows {
         self.computed
     }
 
+    /// Whether the query has no more rows.
+    pub(super) fn is_done(&self) -> bool {
+        self.is_done
+    }
+
     /// Computes rows until there are so many in all, or no more. Returns the new ones, if any.
     pub fn up_to<'a>(
         &'a mut self,

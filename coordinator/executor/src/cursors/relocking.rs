@@ -18,12 +18,13 @@ use compiler::bound::{BoundStatement, RowCount};
 use datafusion::logical_expr::Expr;
 use functions::effects::has_part;
 use functions::routines::as_call;
-use logical::relation::{Item, Relation};
+use logical::relation::{Item, Query, Relation};
 use logical::{GivenRows, LogicalQuery};
 use rpc::worker_api::ReadAt;
 use schema::settings::Settings;
 use txn::pending_notifications::PendingMark;
 
+use super::lazy_parts::lazy_parts;
 use super::statements::declared;
 use crate::footprint::is_writing_call;
 use crate::locks::for_update::{PURPOSE, filled, locked_rows};
@@ -112,7 +113,7 @@ impl Relocking {
         let is_volatile =
             is_called || had_effects || plans().any(|plan| is_volatile(declare, plan));
         let depends = |plan: &LogicalQuery| match is_volatile {
-            true => asks_for_identity(declare, plan),
+            true => asks_for_identity(declare, plan.query()),
             false => depends_on_session(session, declare, plan),
         };
         let reads = |part: &Expr| match part {
@@ -127,6 +128,15 @@ impl Relocking {
             !is_called && !had_effects && !plans().any(|it| it.query().has_part(is_writing_call));
         let plan = repeats.then(|| with_transition_tables(session, &query.plan).into_owned());
         Some(Self { declare: Arc::clone(declare), held, is_volatile, plan })
+    }
+
+    /// Whether PostgreSQL's locking queries would give a later FETCH the rows of its own reader.
+    pub(super) fn asks_later_readers(&self) -> bool {
+        let state = self.declare.view.state();
+        self.declare.bound.locking.iter().any(|it| {
+            it.called_with.is_some()
+                || asks_for_identity(&self.declare, &lazy_parts(state, it.plan.query()))
+        })
     }
 
     /// Whether the opener's rows will not do for this reader.
@@ -178,12 +188,12 @@ pub(super) fn depends_on_session(
     plan: &LogicalQuery,
 ) -> bool {
     prepared.bound.calls_routines
-        || reads_system_view(plan)
+        || reads_system_view(plan.query())
         || ByRows::of(session, prepared, plan, (&[], &[]), Wanted::Deferred).reads_session()
 }
 
-fn reads_system_view(plan: &LogicalQuery) -> bool {
-    plan.query().relations().any(|relation| {
+fn reads_system_view(query: &Query) -> bool {
+    query.relations().any(|relation| {
         matches!(relation, Relation::Join(block)
             if block.items.iter().any(|item| matches!(item, Item::System(_))))
     })
@@ -199,14 +209,20 @@ pub(super) fn is_volatile(prepared: &Prepared, plan: &LogicalQuery) -> bool {
 
 /// Whether a plan may look at the role or at a setting. It does not show the functions of a
 /// user-defined aggregate, so any such aggregate in its statement counts.
-fn asks_for_identity(prepared: &Prepared, plan: &LogicalQuery) -> bool {
+pub(super) fn asks_for_identity(prepared: &Prepared, query: &Query) -> bool {
+    asks_outside_volatile_calls(prepared, query)
+        || query.has_part(|part| volatility(prepared, part) == Some(Volatility::Volatile))
+}
+
+/// The same, apart from what the bodies of volatile functions do.
+pub(super) fn asks_outside_volatile_calls(prepared: &Prepared, query: &Query) -> bool {
     let state = prepared.view.state();
     let mut routines =
         prepared.bound.accesses.routines.iter().filter_map(|oid| state.routine(*oid));
     routines.any(|routine| routine.aggregate.is_some())
-        || reads_system_view(plan)
-        || plan.query().has_part(|part| match volatility(prepared, part) {
-            Some(volatility) => volatility != Volatility::Immutable,
+        || reads_system_view(query)
+        || query.has_part(|part| match volatility(prepared, part) {
+            Some(volatility) => volatility == Volatility::Stable,
             None => reads_identity(part),
         })
 }

@@ -10,6 +10,7 @@ use common::error::Report;
 use common::sqlstate::SqlState;
 use futures::StreamExt;
 
+use super::digest::Digest;
 use super::paced::{PacedRows, followed};
 use super::reopening::Reopening;
 use super::spool::KeptBatches;
@@ -32,8 +33,10 @@ pub struct ScrollRows {
     source: Option<ResultStream>,
     /// The rows after those of the source. They must be appended before the cursor moves to them.
     pub(super) paced: Option<Box<PacedRows>>,
-    /// Of a cursor that has not moved yet.
+    /// Of a cursor that has not moved yet, or whose later readers may have other rows.
     pub(super) reopening: Option<Box<Reopening>>,
+    /// Of the rows that have arrived, if they may be compared with those of another reader.
+    pub(super) digest: Option<Digest>,
     kept: KeptBatches,
     /// The row where the cursor stands.
     at: u64,
@@ -44,7 +47,8 @@ impl ScrollRows {
     /// out already.
     pub fn new(source: ResultStream, scroll: Scroll, passed: u64) -> Self {
         let kept = KeptBatches::new(passed);
-        Self { scroll, source: Some(source), paced: None, reopening: None, kept, at: passed }
+        let source = Some(source);
+        Self { scroll, source, paced: None, reopening: None, digest: None, kept, at: passed }
     }
 
     /// The same with rows that are computed when they are asked for.
@@ -66,6 +70,11 @@ impl ScrollRows {
     /// last.
     pub fn at(&self) -> u64 {
         self.at
+    }
+
+    /// Whether the cursor stands after the last row.
+    pub(super) fn is_past_end(&self) -> bool {
+        self.at > self.kept.arrived()
     }
 
     /// The cursor's current row; `None` before the first and after the last.
@@ -161,6 +170,7 @@ impl ScrollRows {
             match source.next().await.transpose() {
                 Ok(Some(batch)) if batch.num_rows() == 0 => {}
                 Ok(Some(batch)) => {
+                    self.digest = self.digest.and_then(|digest| digest.with(&batch));
                     self.kept.push(batch, self.scroll, self.at)?;
                     return Ok(true);
                 }

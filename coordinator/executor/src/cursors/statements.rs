@@ -14,7 +14,7 @@ use syntax::statement::cursor::Movement;
 
 use crate::cursors::paced::{PacedRows, QueryRows, followed};
 use crate::cursors::relocking::Relocking;
-use crate::cursors::reopening::Reopening;
+use crate::cursors::reopening::{Reopening, follow_reader};
 use crate::cursors::{self, Cursor, CursorParts, KEY_COLUMNS, Scroll, ScrollRows, missing};
 use crate::execute::execute_by_plan;
 use crate::prepared::{Prepared, result_columns};
@@ -227,7 +227,7 @@ pub fn compute<'a>(
 ) -> BoxFuture<'a, Result<(), Report>> {
     Box::pin(async move {
         cursor.check()?;
-        reopen(session, cursor).await?;
+        follow_reader(session, cursor, movement).await?;
         let mut rows = cursor.rows.lock().await;
         let Some(mut paced) = rows.paced.take() else { return Ok(()) };
         let total = match movement {
@@ -250,25 +250,17 @@ pub fn compute<'a>(
     })
 }
 
-/// Before a cursor's first movement: gives it the rows that its reader gets now.
-async fn reopen(session: &mut SessionState, cursor: &Cursor) -> Result<(), Report> {
-    let Some(mut reopening) = cursor.rows.lock().await.reopening.take() else { return Ok(()) };
-    // The rows of the opener must not remain after an error or a cancel.
-    cursor.fail();
-    if let Some((first, rest)) = reopening.rows(session, &cursor.name).await? {
-        let mut rows = cursor.rows.lock().await;
-        *rows = ScrollRows::new(first, rows.scroll(), 0).with_rest(rest);
-    }
-    cursor.failed.store(false, Ordering::Relaxed);
-    Ok(())
-}
-
 /// Before the block commits: computes and reads all rows of the cursors that outlive it.
 pub(crate) async fn hold(session: &mut SessionState) -> Result<(), Report> {
     for cursor in session.cursors.all() {
         if cursor.is_holdable && cursor.check().is_ok() {
-            compute(session, &cursor, Movement::Absolute(-1)).await?;
-            cursor.rows.lock().await.paced = None;
+            let to_end = match cursor.is_scrollable {
+                true => Movement::Absolute(-1),
+                false => Movement::Forward(i64::MAX),
+            };
+            compute(session, &cursor, to_end).await?;
+            let mut rows = cursor.rows.lock().await;
+            (rows.paced, rows.reopening, rows.digest) = (None, None, None);
         }
     }
     session.cursors.hold().await

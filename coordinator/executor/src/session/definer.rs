@@ -14,7 +14,7 @@
 //! session knows that there is nothing to restore yet.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use catalog::objects::routines::Routine;
 use catalog::state::CatalogState;
@@ -37,6 +37,14 @@ use crate::session::{SessionState, job_code};
 pub struct Entered {
     /// All settings, where nothing that is set meanwhile shall stay.
     all: Option<Box<(Settings, SettingsScope)>>,
+    /// Of a function with a SET clause for a custom setting: see [`custom_clause`].
+    clause: Option<Arc<()>>,
+}
+
+/// A reference that is alive as long as the innermost running function that has a SET clause for a
+/// custom setting; `None` if there is no such function.
+pub(crate) fn custom_clause(session: &SessionState) -> Option<Weak<()>> {
+    session.entered.iter().rev().find_map(|it| it.clause.as_ref()).map(Arc::downgrade)
 }
 
 /// Binds an internal statement, which may read and write whatever it names. The functions that it
@@ -191,7 +199,7 @@ fn save(session: &mut SessionState, has_all: bool) {
     session.take_over_pending();
     session.settings_scope.enter(&session.settings, Vec::new(), true);
     let all = has_all.then(|| Box::new((session.settings.clone(), session.settings_scope.clone())));
-    session.entered.push(Entered { all });
+    session.entered.push(Entered { all, clause: None });
 }
 
 /// Keeps a job's own privileges from a function; answers whether that has taken a context.
@@ -222,7 +230,8 @@ pub(super) fn enter(session: &mut SessionState, routine: &Routine) -> Result<boo
     let is_definer = routine.options.iter().any(|option| option == "SECURITY DEFINER");
     let names = wanted.iter().map(|(name, _)| name.clone()).collect();
     session.settings_scope.enter(&session.settings, names, is_definer || !of_role.is_empty());
-    session.entered.push(Entered { all: None });
+    let clause = wanted.iter().any(|(name, _)| name.contains('.')).then(Arc::default);
+    session.entered.push(Entered { all: None, clause });
     let state = session.state();
     if is_definer && let Some(owner) = state.role(state.owner(routine.oid)) {
         let roles = session.settings.roles().with_definer(Identity::of(owner));
