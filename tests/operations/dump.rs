@@ -52,6 +52,15 @@ impl Source {
     }
 }
 
+#[test]
+fn a_derived_domain_without_a_default_has_none_after_a_restore() {
+    let source = Source::start(1, "domains.sql");
+    let restored = source.restored("restored", &[], None);
+    query(&restored, "INSERT INTO shown (id) VALUES (1)").unwrap();
+    let row = query(&restored, "SELECT concat_ws(' ', absent, explicit, bare) FROM stored");
+    assert_eq!(row.unwrap(), ["7"]);
+}
+
 /// The bounds of a table's partitions, each with its worker.
 fn placement(address: &Address, table: &str) -> Vec<String> {
     let sql = format!(

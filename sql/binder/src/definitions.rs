@@ -46,6 +46,29 @@ pub fn absent_default(base: SqlType) -> Result<Stored, Report> {
     encode(Expr::new(Kind::Cast(null, CastKind::Assignment), ty), &[])
 }
 
+/// How the catalogs show an [absent default](absent_default), so that a restore can tell it from
+/// DEFAULT NULL.
+pub const ABSENT_DEFAULT: &str = "NULL::unknown";
+
+/// Whether a domain's default is the [absent](absent_default) one.
+pub fn is_absent_default(default: &Stored, types: &UserTypes) -> bool {
+    is_tree(default, types, |tree| {
+        matches!(&tree.kind, Kind::Cast(value, CastKind::Assignment)
+            if value.is_null() && value.ty == tree.ty)
+    })
+}
+
+/// Whether an expression is [`ABSENT_DEFAULT`].
+pub fn spells_absent_default(expr: &ast::Expr) -> bool {
+    matches!(&expr.kind, ast::Kind::Cast(value, ty)
+        if value.is_null() && ty.name.last() == "unknown" && !ty.is_array)
+}
+
+fn is_tree(stored: &Stored, types: &UserTypes, is_wanted: impl Fn(&Expr) -> bool) -> bool {
+    let Stored::Tree(stored) = stored else { return false };
+    decode(stored, types).is_ok_and(|Decoded { tree, .. }| is_wanted(&tree))
+}
+
 /// The default that the column of a view has from its type. Without one, that of the table applies.
 /// As in PostgreSQL, NULL counts as none unless it needs a cast to the domain's base.
 pub fn default_in_view(ty: SqlType, types: &UserTypes) -> Option<Stored> {
@@ -53,11 +76,8 @@ pub fn default_in_view(ty: SqlType, types: &UserTypes) -> Option<Stored> {
     let domain = chain.iter().filter_map(|it| it.domain()).find(|it| it.default.is_some())?;
     let is_plain = domain.over.is_none() && domain.base == domain.base.without_typmod();
     let is_none = |stored: &Stored| {
-        let Stored::Tree(stored) = stored else { return false };
-        decode(stored, types).is_ok_and(|Decoded { tree, .. }| match &tree.kind {
-            Kind::Cast(value, CastKind::Assignment) => value.is_null(),
-            _ => tree.is_null() && is_plain && tree.ty == domain.base,
-        })
+        is_absent_default(stored, types)
+            || is_plain && is_tree(stored, types, |tree| tree.is_null() && tree.ty == domain.base)
     };
     domain.default.clone().filter(|default| !is_none(default))
 }

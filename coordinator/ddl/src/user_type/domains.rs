@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use binder::definitions::{absent_default, to_store};
+use binder::definitions::{absent_default, spells_absent_default, to_store};
 use binder::expr::type_name::{NamedType, named_type};
 use catalog::state::changes::Change;
 use common::definitions::Stored;
@@ -108,7 +108,7 @@ fn apply_constraints(
                 return Err(Report::new(SqlState::SYNTAX_ERROR, "multiple default expressions"));
             }
             ConstraintKind::Default(default) => {
-                domain.default = Some(stored_default(default, name, domain.base, context)?)
+                domain.default = Some(default_of(domain, name, default, context)?)
             }
             ConstraintKind::Check(check) => {
                 add_check(domain, name, called, check, ids.oid()?, &context.settings)?;
@@ -218,6 +218,19 @@ pub(crate) async fn alter(
     Err(too_many_attempts())
 }
 
+/// What a domain stores for a DEFAULT clause.
+fn default_of(
+    domain: &Domain,
+    name: &str,
+    value: &Expr,
+    context: &DdlContext,
+) -> Result<Stored, Report> {
+    match domain.over.is_some() && spells_absent_default(value) {
+        true => absent_default(domain.base),
+        false => stored_default(value, name, domain.base, context),
+    }
+}
+
 /// Returns the default of the domain that another is made over.
 fn base_default(session: &SessionState, domain: &Domain) -> Option<Stored> {
     session.view().domain_default(domain.over?)
@@ -267,7 +280,7 @@ async fn change(
             domain.not_null = *is_not_null;
         }
         DomainChange::SetDefault(Some(value)) => {
-            domain.default = Some(stored_default(value, name, domain.base, context)?);
+            domain.default = Some(default_of(domain, name, value, context)?);
         }
         DomainChange::SetDefault(None) => {
             let absent = base_default(session, domain).map(|_| absent_default(domain.base));

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use binder::definitions::is_absent_default;
 use catalog::objects::privileges::{ObjectClass, Privileges};
 use catalog::objects::routines::{ArgumentMode, Routine, RoutineKind, RoutineType, Volatility};
 use common::datum::Datum;
@@ -54,7 +55,8 @@ pub(crate) fn domains(reading: &Reading<'_>) -> Vec<Row> {
         let shown = |stored: &Stored| {
             text(definition_text::expression(reading.system, &[], stored, Some(base), false).text)
         };
-        row.push(domain.default.as_ref().map_or(NULL, shown));
+        let is_real = |stored: &&Stored| !is_absent_default(stored, reading.catalog.user_types());
+        row.push(domain.default.as_ref().filter(is_real).map_or(NULL, shown));
         row.extend(type_names(reading, base.without_alias()));
         row.extend([NULL, NULL, NULL, NULL, text("1")]);
         row

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use binder::definitions::{ABSENT_DEFAULT, is_absent_default};
 use binder::expr::type_name::STANDARD_DOMAINS;
 use catalog::objects::privileges::ObjectClass;
 use common::collations::{C_UTF8, CollationDefinition, built_in};
@@ -213,6 +214,9 @@ fn domain_row(reading: &Reading<'_>, ty: &UserType, common: &list::PgType) -> Op
     own[27] = Datum::Int4(i32::from(domain.base.is_array));
     own[24] = Datum::Bool(domain.not_null);
     let shown = |stored: &Stored| {
+        if is_absent_default(stored, reading.catalog.user_types()) {
+            return text(ABSENT_DEFAULT);
+        }
         text(
             definition_text::expression(
                 reading.system,
