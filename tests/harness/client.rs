@@ -186,6 +186,7 @@ pub struct Client {
     key: (i32, i32),
     /// Whether the CloseComplete that [`Self::begin_messages`] has asked for is still to come.
     awaits_close: bool,
+    last_tag: String,
 }
 
 impl Client {
@@ -210,6 +211,7 @@ impl Client {
             status: b'I',
             key: (0, 0),
             awaits_close: false,
+            last_tag: String::new(),
         };
         let mut message = BytesMut::new();
         let parameters = [
@@ -351,6 +353,11 @@ impl Client {
         char::from(self.status)
     }
 
+    /// The last command tag among the answers that were read last, also if an error has followed.
+    pub(crate) fn last_tag(&self) -> &str {
+        &self.last_tag
+    }
+
     /// How long the next statements may take.
     pub fn set_limit(&mut self, limit: Duration) {
         self.stream.set_read_timeout(Some(limit)).unwrap();
@@ -410,6 +417,7 @@ impl Client {
                 _ => return Err(std::io::Error::other("a message that was not expected").into()),
             }
         }
+        self.last_tag = answers.last().map(|it| it.tag.clone()).unwrap_or_default();
         failure.map_or(Ok(answers), |report| Err(ClientError::Server(Box::new(report))))
     }
 

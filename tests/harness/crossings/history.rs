@@ -47,6 +47,8 @@ pub(super) enum Wait {
 pub(super) struct Event {
     pub(super) step: Step,
     pub(super) outcome: Outcome,
+    /// The last command tag that its session has received for it, also before an error.
+    pub(super) last_tag: String,
     /// The number of steps that had ended when it began.
     pub(super) begun: usize,
     pub(super) wait: Wait,

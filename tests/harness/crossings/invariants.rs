@@ -41,6 +41,16 @@ pub(super) fn errors_are_proper(history: &History) -> Result<(), Failure> {
     Ok(())
 }
 
+/// A COPY whose commit fails has no tag, which some drivers would take for success. PostgreSQL
+/// sends one in the extended protocol.
+pub(super) fn failed_copies_have_no_tag(history: &History) -> Result<(), Failure> {
+    let is_false = |it: &&Event| {
+        it.outcome.is_err() && it.step.ends_with_copy() && it.last_tag.starts_with("COPY")
+    };
+    let failure = |it: &Event| Failure::new("violated: tag of a failed COPY", it.step.to_string());
+    history.events.iter().find(is_false).map(failure).map_or(Ok(()), Err)
+}
+
 /// Whether a domain has refused the key that a step names.
 fn has_refused_argument(step: &Step, report: &Report) -> bool {
     step.sql.contains("salt_key") && report.message.starts_with("value for domain")

@@ -27,7 +27,7 @@ const FIRST_USER_OID: u32 = 10_000;
 
 /// Whether a step lists messages.
 pub(super) fn are_listed(step: &str) -> bool {
-    step.starts_with(r"\") && !super::script::FAULTS.contains(&step)
+    step.starts_with(r"\") && !super::script::COMMANDS.iter().any(|it| step.starts_with(it))
 }
 
 /// The messages that a step lists. PostgreSQL gets its statements without Partita's clauses.

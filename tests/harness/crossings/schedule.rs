@@ -169,6 +169,7 @@ impl Schedule<'_, '_> {
         self.events.push(Event {
             step,
             outcome,
+            last_tag: self.sessions.last_tag(session).to_owned(),
             begun,
             wait,
             status: self.sessions.status(session),

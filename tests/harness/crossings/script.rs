@@ -36,13 +36,17 @@ const MARKS: [&str; 18] = [
     "true",
 ];
 
-/// The step that kills the server of a scenario's only session, and starts it again.
+/// The step that kills the server of a scenario's only session, and starts it again. Statements may
+/// follow the word, which other connections begin before the kill.
 pub(super) const CRASH: &str = r"\crash";
 /// The step that does so with a node to which no session is connected.
 pub(super) const FAILOVER: &str = r"\failover";
-pub(super) const FAULTS: [&str; 2] = [CRASH, FAILOVER];
+/// The step that runs a text in a new connection. The name of a database and that text follow.
+pub(super) const ELSEWHERE: &str = r"\in ";
+/// The steps with a backslash that are no messages begin with these words.
+pub(super) const COMMANDS: [&str; 3] = [CRASH, FAILOVER, ELSEWHERE];
 
-/// One statement of one session, a list of [messages](super::messages), or a fault.
+/// One statement of one session, a list of [messages](super::messages), or a [command](COMMANDS).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) session: usize,
@@ -87,6 +91,14 @@ impl Step {
 
     pub(super) fn changes_type(&self) -> bool {
         self.has("ddl") && self.sql.contains(" TYPE ")
+    }
+
+    /// Whether nothing but its commit follows the rows of a COPY.
+    pub(super) fn ends_with_copy(&self) -> bool {
+        let last_message = self.sql.rsplit_once(r" \").map(|(_, last)| last);
+        last_message.map_or(self.sql.starts_with("COPY ") && !self.sql.contains(';'), |it| {
+            it.starts_with("copy ")
+        })
     }
 
     /// Whether it begins or ends a transaction or a savepoint.

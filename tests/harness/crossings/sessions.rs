@@ -7,9 +7,9 @@ use common::clock::{Clock, SystemClock};
 use super::Failure;
 use super::catalog_checks::{CatalogChecks, Contents};
 use super::messages::{self, SEPARATOR};
-use super::script::{CRASH, FAILOVER, Step};
+use super::script::{CRASH, ELSEWHERE, FAILOVER, Step};
 use super::servers::{Connection, EMPTY_SCHEMA, Server, Target};
-use crate::client::{Answer, Client, ClientError, Report};
+use crate::client::{Address, Answer, Client, ClientError, Report};
 use crate::partita_clauses::without_partita_clauses;
 
 /// A statement that nothing blocks ends within this time.
@@ -19,6 +19,11 @@ pub(super) const LOST: &str = "08003";
 /// The first and the longest pause before the server is asked whether a statement is blocked.
 const POLL_FIRST: Duration = Duration::from_millis(8);
 const POLL_MAX: Duration = Duration::from_millis(60);
+
+/// How long a statement that a crash is to interrupt may run before the next one begins.
+const HEAD_START: Duration = Duration::from_millis(200);
+/// In a step, this stands for the port of its session's server.
+const PORT: &str = "$port";
 
 /// The answer to a statement, or its error.
 pub(super) type Outcome = Result<Answer, Box<Report>>;
@@ -39,6 +44,8 @@ struct Session {
     is_running: bool,
     /// Whether its last step has listed messages.
     has_messages: bool,
+    /// The connection that runs its present step, if that is not its own.
+    elsewhere: Option<Result<Client, ClientError>>,
 }
 
 impl Session {
@@ -47,7 +54,7 @@ impl Session {
         if !is_alone {
             connection.client.execute("SET deadlock_timeout = '50ms'")?;
         }
-        Ok(Self { connection, is_running: false, has_messages: false })
+        Ok(Self { connection, is_running: false, has_messages: false, elsewhere: None })
     }
 
     fn key(&self) -> (i32, i32) {
@@ -103,6 +110,11 @@ impl<'a> Sessions<'a> {
         self.all[session].status()
     }
 
+    /// The last command tag of a session's last statement, also if an error has followed.
+    pub(super) fn last_tag(&self, session: usize) -> &str {
+        self.all[session].connection.client.last_tag()
+    }
+
     /// Whether a session has anything to wait for.
     pub(super) fn has_rivals(&self, session: usize) -> bool {
         self.all.iter().enumerate().any(|(at, other)| at != session && other.may_hold_locks())
@@ -113,15 +125,23 @@ impl<'a> Sessions<'a> {
         let is_postgresql = self.server.target == Target::Postgresql;
         let has_messages = messages::are_listed(&step.sql);
         let text = match step.sql.as_str() {
-            CRASH => self.crash().to_owned(),
+            sql if sql.starts_with(CRASH) => self.crash(sql.split(SEPARATOR).skip(1)).to_owned(),
             // The tag of this statement, which takes no snapshot, shows that a node has failed.
             FAILOVER if self.server.fail_over(self.count()) => "SHOW TimeZone".to_owned(),
             FAILOVER => String::new(),
-            sql if !is_postgresql || has_messages => sql.to_owned(),
+            sql if has_messages => sql.to_owned(),
+            sql if !is_postgresql => {
+                sql.replace(PORT, &self.server.address(step.session).port.to_string())
+            }
             sql if step.has("own") && sql.starts_with("SET") => String::new(),
             _ if step.has("own") => "SELECT".to_owned(),
             sql => without_partita_clauses(sql),
         };
+        if let Some((database, sql)) =
+            text.strip_prefix(ELSEWHERE).and_then(|it| it.split_once(' '))
+        {
+            return self.begin_elsewhere(step.session, database, sql);
+        }
         let (sql, rows) = match text.split_once(SEPARATOR) {
             Some((copy, rows)) => (copy, Some(rows.replace(SEPARATOR, "\n") + "\n")),
             None => (text.as_str(), None),
@@ -140,11 +160,30 @@ impl<'a> Sessions<'a> {
         session.has_messages = has_messages;
     }
 
-    /// Restarts the server of a lone session that is outside a block. Returns the statement that
-    /// makes a session of PostgreSQL lose what a new connection lacks.
-    fn crash(&mut self) -> &'static str {
+    fn begin_elsewhere(&mut self, session: usize, database: &str, sql: &str) {
+        let address = Address { database: database.to_owned(), ..self.server.address(session) };
+        let mut client = Client::connect(&address);
+        if let Ok(client) = &mut client {
+            _ = client.begin(sql, None);
+        }
+        let session = &mut self.all[session];
+        (session.is_running, session.has_messages) = (true, false);
+        session.elsewhere = Some(client);
+    }
+
+    /// Restarts the server of a lone session that is outside a block, while other connections run
+    /// some statements. Returns the statement that makes a session of PostgreSQL lose what a new
+    /// connection lacks.
+    fn crash<'s>(&mut self, interrupted: impl Iterator<Item = &'s str>) -> &'static str {
         let is_alone = self.count() == 1 && self.listener.is_none();
         if is_alone && self.status(0) == 'I' && self.server.target != Target::Postgresql {
+            let begin = |sql: &str| {
+                let mut client = Client::connect(&self.server.address(0)).unwrap();
+                client.begin(sql, None).unwrap();
+                _ = client.answers_within(HEAD_START);
+                client
+            };
+            let _clients: Vec<Client> = interrupted.map(begin).collect();
             self.server.restart(0);
             self.all[0] = Session::connect(self.server, 0, true).unwrap();
         }
@@ -154,8 +193,14 @@ impl<'a> Sessions<'a> {
     /// The outcome of a session's statement, if it ends within the limit.
     pub(super) fn end_within(&mut self, session: usize, limit: Duration) -> Option<Outcome> {
         let session = &mut self.all[session];
-        let answers = session.connection.client.answers_within(limit)?;
-        session.is_running = false;
+        let answers = match session.elsewhere.take() {
+            None => session.connection.client.answers_within(limit)?,
+            Some(Err(error)) => Err(error),
+            Some(Ok(client)) => {
+                session.elsewhere.insert(Ok(client)).as_mut().ok()?.answers_within(limit)?
+            }
+        };
+        (session.is_running, session.elsewhere) = (false, None);
         let answer = answers.map(|mut answers| match session.has_messages {
             true => messages::joined(answers),
             false => answers.pop().unwrap_or_default(),

@@ -96,6 +96,7 @@ impl Trials {
         let contents = &sessions.contents(&self.checks)?;
         let query = &mut |sql: &str| sessions.query(sql);
         if is_partita {
+            invariants::failed_copies_have_no_tag(history)?;
             self.checks.verify("storage", history, query)?;
         }
         invariants::ledger_balances(history, contents)?;
