@@ -98,7 +98,9 @@ pub(super) fn snapshots_stay(history: &History) -> Result<(), Failure> {
             earlier.retain(|(session, _), _| *session != step.session || is_guard(event));
         }
         let Ok(answer) = &event.outcome else { continue };
-        if step.has("true") && answer.rows.iter().any(|row| row[0].as_deref() == Some("f")) {
+        // A step that PostgreSQL skips has no columns there.
+        let mut truths = answer.rows.iter().filter_map(|row| row.first()?.as_deref());
+        if step.has("true") && truths.any(|truth| truth == "f") {
             let detail = format!("{step}\n{}", shown(&event.outcome));
             return Err(Failure::new("violated: snapshot of a statement", detail));
         }
