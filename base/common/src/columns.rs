@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryBuilder, BooleanBuilder, Date32Builder, Decimal128Builder,
-    FixedSizeBinaryBuilder, Float32Builder, Float64Builder, Int16Builder, Int32Builder,
-    Int64Builder, IntervalMonthDayNanoBuilder, ListArray, NullArray, RecordBatch,
-    RecordBatchOptions, StringBuilder, Time64MicrosecondBuilder, TimestampMicrosecondBuilder,
-    UInt32Builder,
+    FixedSizeBinaryBuilder, Float32Builder, Float64Builder, GenericByteArray, GenericByteBuilder,
+    Int16Builder, Int32Builder, Int64Builder, IntervalMonthDayNanoBuilder, ListArray, NullArray,
+    PrimitiveBuilder, RecordBatch, RecordBatchOptions, StringBuilder, Time64MicrosecondBuilder,
+    TimestampMicrosecondBuilder, UInt32Builder,
 };
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{
-    DataType, Date32Type, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int16Type,
-    Int32Type, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, SchemaRef,
-    Time64MicrosecondType, TimeUnit, TimestampMicrosecondType, UInt32Type,
+    ArrowPrimitiveType, ByteArrayType, DataType, Date32Type, Decimal128Type, Decimal256Type,
+    Float32Type, Float64Type, Int16Type, Int32Type, Int64Type, IntervalMonthDayNano,
+    IntervalMonthDayNanoType, IntervalUnit, SchemaRef, Time64MicrosecondType, TimeUnit,
+    TimestampMicrosecondType, UInt32Type,
 };
 use arrow::error::ArrowError;
 
@@ -31,6 +32,8 @@ const DECIMAL128_DIGITS: u16 = 38;
 
 /// Room that a builder takes at first for a value of any length.
 const VALUE_BYTES: usize = 16;
+/// Fewer strings are added one by one, which costs less than making an array of them.
+const ARRAY_ROWS_MIN: usize = 24;
 
 enum Column {
     Bool(BooleanBuilder),
@@ -94,12 +97,8 @@ impl Column {
             Self::Int2(b) => b.append_value(i16::from_le_bytes(sized(bytes)?)),
             Self::Int4(b) => b.append_value(i32::from_le_bytes(sized(bytes)?)),
             Self::Int8(b) => b.append_value(i64::from_le_bytes(sized(bytes)?)),
-            Self::Float4(b) => b.append_value(
-                Some(f32::from_le_bytes(sized(bytes)?)).filter(|v| !v.is_nan()).unwrap_or(f32::NAN),
-            ),
-            Self::Float8(b) => b.append_value(
-                Some(f64::from_le_bytes(sized(bytes)?)).filter(|v| !v.is_nan()).unwrap_or(f64::NAN),
-            ),
+            Self::Float4(b) => b.append_value(float4(f32::from_le_bytes(sized(bytes)?))),
+            Self::Float8(b) => b.append_value(float8(f64::from_le_bytes(sized(bytes)?))),
             Self::Unscaled(b) => b.append_value(unscaled_from(bytes)?),
             Self::Binary(b) => b.append_value(bytes),
             Self::Text(b) => b.append_value(
@@ -135,13 +134,8 @@ impl Column {
             (Self::Int2(b), Field::Int2(v)) => b.append_value(v),
             (Self::Int4(b), Field::Int4(v)) => b.append_value(v),
             (Self::Int8(b), Field::Int8(v)) => b.append_value(v),
-            // Columns have one NaN, which Arrow holds for greater than all numbers.
-            (Self::Float4(b), Field::Float4(v)) => {
-                b.append_value(if v.is_nan() { f32::NAN } else { v })
-            }
-            (Self::Float8(b), Field::Float8(v)) => {
-                b.append_value(if v.is_nan() { f64::NAN } else { v })
-            }
+            (Self::Float4(b), Field::Float4(v)) => b.append_value(float4(v)),
+            (Self::Float8(b), Field::Float8(v)) => b.append_value(float8(v)),
             (Self::Unscaled(b), Field::Unscaled(v)) => b.append_value(v),
             (Self::Binary(b), Field::Numeric(v) | Field::Bytea(v) | Field::Array(v)) => {
                 b.append_value(v)
@@ -293,52 +287,95 @@ impl BatchBuilder {
 pub struct ColumnSink<'a>(&'a mut (SqlType, Datum, Column));
 
 impl ColumnSink<'_> {
-    /// Adds a value in its stored form, or NULL.
-    #[inline]
-    pub fn append(&mut self, stored: Option<&[u8]>) -> Result<(), RowError> {
-        let (.., column) = self.0;
-        let Some(stored) = stored else {
-            column.append_null();
-            return Ok(());
-        };
-        column.append_stored(stored)
-    }
-
     /// Adds the value of a row that lacks the column.
     pub fn append_missing(&mut self) -> Result<(), RowError> {
         let (ty, missing, column) = self.0;
         append_datum(column, *ty, missing)
     }
 
-    /// Adds values by their positions in a `dictionary` of stored forms.
-    pub fn append_coded(&mut self, dictionary: &[&[u8]], codes: &[i64]) -> Result<(), RowError> {
-        fn value<T: Copy>(values: &[T], code: i64) -> Result<T, RowError> {
-            values.get(code as usize).copied().ok_or(RowError::Malformed("unknown code"))
+    /// Adds values by their stored forms, which lie one after the other in `bytes`. It may take
+    /// those. `present` says which are not NULL, or is empty if none is.
+    pub fn append_cells(
+        &mut self,
+        (bytes, ends): (&mut Vec<u8>, &[usize]),
+        present: &[bool],
+    ) -> Result<(), RowError> {
+        let is_worth_an_array = ends.len() >= ARRAY_ROWS_MIN && i32::try_from(bytes.len()).is_ok();
+        match &mut self.0.2 {
+            Column::Text(b) if is_worth_an_array => append_array(b, (bytes, ends), present),
+            Column::Binary(b) if is_worth_an_array => append_array(b, (bytes, ends), present),
+            column => {
+                let mut start = 0;
+                for (row, end) in ends.iter().enumerate() {
+                    let cell = &bytes[std::mem::replace(&mut start, *end)..*end];
+                    match present.get(row) {
+                        Some(false) => column.append_null(),
+                        _ => column.append_stored(cell)?,
+                    }
+                }
+                Ok(())
+            }
         }
-        let Column::Text(builder) = &mut self.0.2 else {
-            return codes.iter().try_for_each(|code| self.append(Some(value(dictionary, *code)?)));
-        };
-        let texts: Result<Vec<_>, _> = dictionary.iter().map(|it| str::from_utf8(it)).collect();
-        let texts = texts.map_err(|_| RowError::Malformed("text is not UTF-8"))?;
-        codes.iter().try_for_each(|code| value(&texts, *code).map(|it| builder.append_value(it)))
     }
 
-    /// Adds values whose stored forms are these signed integers. It returns false and adds nothing
-    /// unless the column's values are integers.
-    pub fn append_integers(&mut self, integers: &[i64]) -> bool {
-        let each = integers.iter().copied();
+    /// The same for stored forms that are these signed integers. It returns false and adds nothing
+    /// unless the column's values are numbers.
+    pub fn append_integers(&mut self, integers: &[i64], present: &[bool]) -> bool {
+        fn add<T: ArrowPrimitiveType>(
+            builder: &mut PrimitiveBuilder<T>,
+            (integers, present): (&[i64], &[bool]),
+            convert: impl Fn(i64) -> T::Native,
+        ) {
+            let values = Vec::from_iter(integers.iter().copied().map(convert));
+            match present {
+                [] => builder.append_slice(&values),
+                _ => builder.append_values(&values, present),
+            }
+        }
+        let all = (integers, present);
         match &mut self.0.2 {
-            Column::Int8(b) => b.append_slice(integers),
-            Column::Time(b) => b.append_slice(integers),
-            Column::Timestamp(b) => b.append_slice(integers),
-            Column::Int2(b) => b.append_slice(&Vec::from_iter(each.map(|it| it as i16))),
-            Column::Int4(b) => b.append_slice(&Vec::from_iter(each.map(|it| it as i32))),
-            Column::Date(b) => b.append_slice(&Vec::from_iter(each.map(|it| it as i32))),
-            Column::Unscaled(b) => b.append_slice(&Vec::from_iter(each.map(i128::from))),
+            Column::Int8(b) => add(b, all, |it| it),
+            Column::Time(b) => add(b, all, |it| it),
+            Column::Timestamp(b) => add(b, all, |it| it),
+            Column::Int2(b) => add(b, all, |it| it as i16),
+            Column::Int4(b) => add(b, all, |it| it as i32),
+            Column::Date(b) => add(b, all, |it| it as i32),
+            Column::Oid(b) => add(b, all, |it| it as u32),
+            Column::Unscaled(b) => add(b, all, i128::from),
+            Column::Float4(b) => add(b, all, |it| float4(f32::from_bits(it as u32))),
+            Column::Float8(b) => add(b, all, |it| float8(f64::from_bits(it as u64))),
             _ => return false,
         }
         true
     }
+}
+
+/// See [`ColumnSink::append_cells`]. Text is checked all at once.
+fn append_array<T: ByteArrayType<Offset = i32>>(
+    builder: &mut GenericByteBuilder<T>,
+    (bytes, ends): (&mut Vec<u8>, &[usize]),
+    present: &[bool],
+) -> Result<(), RowError> {
+    let mut offsets = Vec::with_capacity(ends.len() + 1);
+    offsets.push(0);
+    offsets.extend(ends.iter().map(|end| *end as i32));
+    let nulls = (!present.is_empty()).then(|| NullBuffer::from(present));
+    let array = GenericByteArray::try_new(
+        OffsetBuffer::new(offsets.into()),
+        std::mem::take(bytes).into(),
+        nulls,
+    );
+    let array = array.map_err(|_| RowError::Malformed("text is not UTF-8"))?;
+    builder.append_array(&array).map_err(|_| RowError::Malformed("a column is too long"))
+}
+
+/// Columns have one NaN, which Arrow holds for greater than all numbers.
+fn float4(value: f32) -> f32 {
+    if value.is_nan() { f32::NAN } else { value }
+}
+
+fn float8(value: f64) -> f64 {
+    if value.is_nan() { f64::NAN } else { value }
 }
 
 fn append_datum(column: &mut Column, ty: SqlType, value: &Datum) -> Result<(), RowError> {

@@ -9,9 +9,9 @@ use common::datum::Datum;
 use common::ids::Timestamp;
 use common::row::RowError;
 use common::types::SqlType;
-use table_files::{PlainRows, Projection, Width};
+use table_files::{Decoded, PlainRows, Projection, Width};
 
-/// A builder has room for so many rows at first.
+/// A builder has room for so many rows at first, unless their number is known.
 const FIRST_ROWS: usize = 1_024;
 
 /// A column of a scan's output.
@@ -72,9 +72,8 @@ pub struct RowColumns {
     xmins: Option<UInt32Builder>,
     stored_bytes: usize,
     /// Buffers for the keys and values of a table file.
-    numbers: Vec<i64>,
     key: Vec<u8>,
-    value: Vec<u8>,
+    decoded: Decoded,
 }
 
 impl std::fmt::Debug for RowColumns {
@@ -89,6 +88,11 @@ impl std::fmt::Debug for RowColumns {
 impl RowColumns {
     /// A builder without rows.
     pub fn new(layout: &RowLayout) -> Self {
+        Self::with_capacity(layout, FIRST_ROWS)
+    }
+
+    /// The same with room for so many.
+    pub(crate) fn with_capacity(layout: &RowLayout, rows: usize) -> Self {
         let (mut projection, mut fields) = (Vec::new(), Vec::new());
         let mut position_of = |column: &RowColumn| match *column {
             RowColumn::Stored(stored) => {
@@ -105,25 +109,13 @@ impl RowColumns {
             (&layout.types, &layout.missing),
             &projection,
             Arc::new(Schema::new(fields)),
-            FIRST_ROWS,
+            rows,
         );
         let keys = layout.columns.contains(&RowColumn::Key).then(BinaryBuilder::new);
         let versions = layout.columns.contains(&RowColumn::Version).then(UInt64Builder::new);
         let xmins = layout.columns.contains(&RowColumn::Xmin).then(UInt32Builder::new);
-        let (columns, (stored_bytes, numbers, key, value)) =
-            (layout.columns.clone(), Default::default());
-        Self {
-            columns,
-            positions,
-            stored,
-            keys,
-            versions,
-            xmins,
-            stored_bytes,
-            numbers,
-            key,
-            value,
-        }
+        let (columns, (stored_bytes, key, decoded)) = (layout.columns.clone(), Default::default());
+        Self { columns, positions, stored, keys, versions, xmins, stored_bytes, key, decoded }
     }
 
     /// Rows collected since the last [`Self::finish`].
@@ -165,32 +157,25 @@ impl RowColumns {
         plain: &PlainRows<'_>,
         versions: &[u64],
     ) -> Result<(), RowError> {
-        let (rows, numbers, value) = (&plain.rows, &mut self.numbers, &mut self.value);
+        let (rows, decoded) = (&plain.rows, &mut self.decoded);
         self.stored.append_columns(rows.len(), |position, mut sink| {
             let Some(column) = plain.column(position) else {
                 return rows.clone().try_for_each(|_| sink.append_missing());
             };
-            numbers.clear();
-            if column.append_numbers(rows.clone(), numbers) && sink.append_integers(numbers) {
+            if column.decode_numbers(rows.clone(), decoded)
+                && sink.append_integers(&decoded.numbers, &decoded.present)
+            {
                 return Ok(());
             }
-            numbers.clear();
-            value.clear();
-            if let Some(dictionary) = column.append_codes(rows.clone(), numbers, value) {
-                let values = numbers.iter().filter_map(|code| dictionary.get(*code as usize));
-                self.stored_bytes += values.map(|it| it.len()).sum::<usize>();
-                return sink.append_coded(&dictionary, numbers);
-            }
-            rows.clone().try_for_each(|row| {
-                value.clear();
-                let key = &mut self.key;
-                let has_value = column.append(row, move || plain.key(row, key), value);
-                self.stored_bytes += value.len();
-                sink.append(has_value.then_some(value))
-            })
+            column.decode_cells(rows.clone(), |row, key| plain.read_key(row, key), decoded);
+            self.stored_bytes += decoded.cells.bytes.len();
+            sink.append_cells((&mut decoded.cells.bytes, &decoded.cells.ends), &decoded.present)
         })?;
         if let Some(keys) = &mut self.keys {
-            rows.clone().for_each(|row| keys.append_value(plain.key(row, &mut self.key)));
+            for row in rows.clone() {
+                plain.read_key(row, &mut self.key);
+                keys.append_value(&self.key);
+            }
         }
         if let Some(own) = &mut self.versions {
             own.append_slice(versions);

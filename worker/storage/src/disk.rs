@@ -20,6 +20,10 @@ mod read_only;
 pub use fault::{FaultDisk, FaultPoint};
 pub(crate) use read_only::ReadOnlyDisk;
 
+/// A reader that goes on renews its advice to read ahead after so many bytes, even if it has found
+/// them in memory. The disk then works while the reader computes.
+const ADVICE_STEP_BYTES: u64 = 256 << 10;
+
 /// Only the owner may use the directories and files that are created.
 const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
@@ -152,13 +156,17 @@ impl DiskFile for File {
     /// Short reads run on the runtime's threads. One that must wait for the disk hands the thread's
     /// other tasks to another thread, so more of them can be in flight than there are cores.
     fn read_onward(&self, buffer: &mut [u8], offset: u64, ahead: u64) -> io::Result<()> {
-        let cached = match read_cached(self, buffer, offset) {
-            Some(bytes) if bytes == buffer.len() => return Ok(()),
-            cached => cached.filter(|_| tasks::may_block_here()),
-        };
-        if let Some(ahead) = NonZeroU64::new(ahead) {
-            read_ahead(self, offset, ahead.saturating_add(buffer.len() as u64));
+        let (cached, len) = (read_cached(self, buffer, offset), buffer.len() as u64);
+        let is_cached = cached == Some(buffer.len());
+        if let Some(ahead) = NonZeroU64::new(ahead)
+            && (!is_cached || offset % ADVICE_STEP_BYTES + len >= ADVICE_STEP_BYTES)
+        {
+            read_ahead(self, offset, ahead.saturating_add(len));
         }
+        if is_cached {
+            return Ok(());
+        }
+        let cached = cached.filter(|_| tasks::may_block_here());
         let Some(bytes) = cached else { return self.read_exact_at(buffer, offset) };
         let mut read = || self.read_exact_at(&mut buffer[bytes..], offset + bytes as u64);
         let take = |left: usize| left.checked_sub(1);

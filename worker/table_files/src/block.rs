@@ -13,7 +13,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use common::ids::TransactionId;
+use common::ids::{Timestamp, TransactionId};
 
 use crate::chunk::{
     ANY_NUMBERS, Bounds, Cells, ChunkBuilder, Numbers, Positions, SymbolTrainer, union,
@@ -190,7 +190,7 @@ fn transpose<'a>(
         let (form, tail) = match rows::split(value, widths, &mut cells, &mut buffer) {
             Some((header, tail)) => {
                 for (chunk, cell) in chunks.iter_mut().zip(&cells) {
-                    cell.inspect(|cell| chunk.push(row, cell));
+                    cell.inspect(|cell| chunk.push((row, stamps.len()), cell));
                 }
                 (Form::Row(header), tail)
             }
@@ -198,7 +198,7 @@ fn transpose<'a>(
             None => (Form::Deletion, value),
         };
         if !tail.is_empty() {
-            chunks[widths.len()].push(row, tail);
+            chunks[widths.len()].push((row, stamps.len()), tail);
         }
         forms.push(form);
     }
@@ -213,13 +213,15 @@ pub(crate) struct Block {
     tags: Numbers,
     /// Whether each key has one version here, which is a row with all of the file's columns.
     pub(crate) is_plain: bool,
+    pub(crate) page: Bytes,
     /// For each column, and then for the tails.
     pub(crate) chunks: Vec<ChunkPlace>,
 }
 
+/// Where a chunk is, in the narrow or the wide page.
 #[derive(Debug)]
 pub(crate) enum ChunkPlace {
-    Narrow(Bytes),
+    Narrow(Range<usize>),
     Wide(Range<usize>),
 }
 
@@ -235,14 +237,14 @@ impl Block {
         for _ in 0..=columns {
             let code = input.count(usize::MAX)?;
             chunks.push(if code & 1 == 0 {
-                ChunkPlace::Narrow(input.take(code >> 1)?)
+                ChunkPlace::Narrow(input.skip(code >> 1)?)
             } else {
                 let start = wide_end;
                 wide_end = start.saturating_add(code >> 1);
                 ChunkPlace::Wide(start..wide_end)
             });
         }
-        Ok(Self { positions, forms, tags, is_plain, chunks })
+        Ok(Self { positions, forms, tags, is_plain, page: page.clone(), chunks })
     }
 
     #[inline]
@@ -252,8 +254,44 @@ impl Block {
 
     #[inline]
     pub(crate) fn stamp(&self, row: usize) -> Stamp {
-        let has_tag = self.forms.get(row) & 1 == 1;
-        let tag = has_tag.then(|| TransactionId(self.tags.get(row) as u64));
-        Stamp { written: self.positions.written(row), tag }
+        stamp_of(self.positions.written.get(row), self.forms.get(row), || self.tags.get(row))
     }
+
+    /// Offers `take` the stamps of some rows, each with the number of neighbours that share it,
+    /// until it takes fewer than those. Returns how many were taken. `buffer` is overwritten.
+    #[inline]
+    pub(crate) fn take_stamps(
+        &self,
+        rows: Range<usize>,
+        buffer: &mut Vec<i64>,
+        mut take: impl FnMut(Stamp, usize) -> usize,
+    ) -> usize {
+        let (lists, count) = ([&self.positions.written, &self.forms, &self.tags], rows.len());
+        if count == 0 {
+            return 0;
+        }
+        if lists.iter().all(|list| list.constant().is_some()) {
+            return take(self.stamp(rows.start), count);
+        }
+        buffer.clear();
+        lists.iter().for_each(|list| list.extend(rows.clone(), buffer));
+        let [written, forms, tags] = [0, 1, 2].map(|list| &buffer[list * count..][..count]);
+        let stamp = |at: usize| stamp_of(written[at], forms[at], || tags[at]);
+        let mut taken = 0;
+        while taken < count {
+            let first = stamp(taken);
+            let end = (taken + 1..count).find(|at| stamp(*at) != first).unwrap_or(count);
+            taken += take(first, end - taken);
+            if taken < end {
+                break;
+            }
+        }
+        taken
+    }
+}
+
+#[inline]
+fn stamp_of(written: i64, form: i64, tag: impl FnOnce() -> i64) -> Stamp {
+    let tag = (form & 1 == 1).then(|| TransactionId(tag() as u64));
+    Stamp { written: Timestamp(written as u64), tag }
 }

@@ -30,7 +30,8 @@ mod symbols;
 
 pub(crate) use numbers::Numbers;
 pub(crate) use positions::Positions;
-pub(crate) use strings::{Cells, Strings};
+pub use strings::Cells;
+pub(crate) use strings::Strings;
 pub(crate) use symbols::{SymbolTable, SymbolTrainer};
 
 const ALL_ROWS: u8 = 0;
@@ -58,8 +59,14 @@ pub(crate) struct ChunkBuilder<'a> {
 }
 
 impl<'a> ChunkBuilder<'a> {
-    /// Rows come in their order. Those that are left out are NULL.
-    pub(crate) fn push(&mut self, row: usize, value: &'a [u8]) {
+    /// Adds one of so many `rows`, which come in their order. Those that are left out are NULL.
+    #[inline]
+    pub(crate) fn push(&mut self, (row, rows): (usize, usize), value: &'a [u8]) {
+        // A column that has a value in the first row is likely to have one in all.
+        if row == 0 {
+            self.rows.reserve(rows);
+            self.values.reserve(rows);
+        }
         self.rows.push(row);
         self.values.push(value);
     }
@@ -84,8 +91,9 @@ impl<'a> ChunkBuilder<'a> {
             out.resize(bitmap + keys.len().div_ceil(8), 0);
             self.rows.iter().for_each(|row| out[bitmap + row / 8] |= 1 << (row % 8));
         }
-        let numbers: Option<Vec<i64>> = self.values.iter().map(|it| width.number(it)).collect();
-        if let Some(numbers) = numbers {
+        let mut numbers = Vec::with_capacity(self.values.len());
+        numbers.extend(self.values.iter().map_while(|it| width.number(it)));
+        if numbers.len() == self.values.len() {
             out.push(NUMBERS);
             Numbers::encode(&numbers, out);
             return numbers.iter().fold(NO_NUMBERS, |bounds, it| union(bounds, (*it, *it)));
@@ -99,6 +107,17 @@ impl<'a> ChunkBuilder<'a> {
         }
         ANY_NUMBERS
     }
+}
+
+/// The values that one column has in some neighbouring rows. Decoding replaces them.
+#[derive(Debug, Default)]
+pub struct Decoded {
+    /// Whether each row has a value. It may be empty if all have one.
+    pub present: Vec<bool>,
+    /// After [`Column::decode_numbers`]: one for each row, which for NULL is 0.
+    pub numbers: Vec<i64>,
+    /// After [`Column::decode_cells`]: one for each row, which for NULL is empty.
+    pub cells: Cells,
 }
 
 /// One column of a block, from which single values or all of them can be taken.
@@ -148,26 +167,59 @@ impl Column {
         matches!(self.values, Values::None) || self.present.as_ref().is_some_and(lacks)
     }
 
-    /// Appends a number for each of some rows. It returns false and appends nothing unless the
-    /// block has no NULL, and stores numbers, as it does for values of up to 8 bytes and short
-    /// decimals.
-    pub fn append_numbers(&self, rows: Range<usize>, out: &mut Vec<i64>) -> bool {
-        let (Values::Numbers(numbers), None) = (&self.values, &self.present) else { return false };
-        out.extend(rows.map(|row| numbers.get(row)));
+    /// The index of a row among those that have a value.
+    #[inline]
+    fn index(&self, row: usize) -> usize {
+        self.present.as_ref().map_or(row, |bitmap| {
+            let own = bitmap.get(row / 8).map_or(0, |byte| byte & ((1 << (row % 8)) - 1));
+            ones(&bitmap[..row / 8]) + ones(&[own])
+        })
+    }
+
+    /// Notes which of some rows have a value, and returns the indexes of those values.
+    fn decode_presence(&self, rows: Range<usize>, present: &mut Vec<bool>) -> Range<usize> {
+        present.clear();
+        if self.present.is_none() && !matches!(self.values, Values::None) {
+            return rows;
+        }
+        let first = self.index(rows.start);
+        present.extend(rows.map(|row| !self.is_null(row)));
+        first..first + present.iter().filter(|has_value| **has_value).count()
+    }
+
+    /// Decodes some rows if the block stores numbers, as it does for values of up to 8 bytes and
+    /// short decimals. Otherwise it returns false.
+    pub fn decode_numbers(&self, rows: Range<usize>, out: &mut Decoded) -> bool {
+        let Values::Numbers(numbers) = &self.values else { return false };
+        out.numbers.clear();
+        numbers.extend(self.decode_presence(rows, &mut out.present), &mut out.numbers);
+        spread(&mut out.numbers, &out.present, |_| 0);
         true
     }
 
-    /// Appends for each of some rows its position in the dictionary that it returns, which lies in
-    /// `buffer`. It is `None` unless the block has no NULL, and fewer distinct strings than those
-    /// rows.
-    pub fn append_codes<'b>(
+    /// Decodes the values of some rows as rows store them, without lengths. `read_key` replaces a
+    /// buffer by the key of a row.
+    pub fn decode_cells(
         &self,
         rows: Range<usize>,
-        out: &mut Vec<i64>,
-        buffer: &'b mut Vec<u8>,
-    ) -> Option<Vec<&'b [u8]>> {
-        let (Values::Strings(strings), None) = (&self.values, &self.present) else { return None };
-        strings.append_codes(rows, out, buffer)
+        read_key: impl Fn(usize, &mut Vec<u8>),
+        out: &mut Decoded,
+    ) {
+        let indexes = self.decode_presence(rows.clone(), &mut out.present);
+        out.cells.clear();
+        if let Values::Strings(strings) = &self.values {
+            strings.extend(indexes, &mut out.cells, &mut out.numbers);
+            return spread(&mut out.cells.ends, &out.present, |end| end.unwrap_or(0));
+        }
+        let mut buffer = Vec::new();
+        for row in rows {
+            let buffer = &mut buffer;
+            let key = || {
+                read_key(row, buffer);
+                buffer
+            };
+            out.cells.push_with(|cell| _ = self.append(row, key, cell));
+        }
     }
 
     /// Appends a row's value as the row stores it, without a length. It returns false for NULL.
@@ -182,9 +234,7 @@ impl Column {
         if self.is_null(row) {
             return false;
         }
-        let index = self.present.as_ref().map_or(row, |bitmap| {
-            ones(&bitmap[..row / 8]) + ones(&[bitmap[row / 8] & ((1 << (row % 8)) - 1)])
-        });
+        let index = self.index(row);
         match &self.values {
             Values::None => {}
             Values::Numbers(numbers) => self.width.append_number(numbers.get(index), out),
@@ -196,6 +246,18 @@ impl Column {
             }
         }
         true
+    }
+}
+
+/// Moves items to the rows that are `present`, if that is not empty. Each other row gets what
+/// `filler` makes of the last item before it.
+fn spread<T: Copy>(items: &mut Vec<T>, present: &[bool], filler: impl Fn(Option<T>) -> T) {
+    let mut left = items.len();
+    items.resize(left.max(present.len()), filler(None));
+    for (row, has_value) in present.iter().enumerate().rev() {
+        let last = left.checked_sub(1).map(|last| items[last]);
+        items[row] = last.filter(|_| *has_value).unwrap_or_else(|| filler(last));
+        left -= usize::from(*has_value);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Integers of variable length (LEB128), and byte strings that begin with their length.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::error::{FileError, Result};
@@ -68,9 +70,15 @@ impl<'a> Input<'a> {
         self.count(self.rest.len())
     }
 
+    /// Passes some bytes, and returns where they are in the page.
+    pub(crate) fn skip(&mut self, len: usize) -> Result<Range<usize>> {
+        let start = self.page.len() - self.rest.len();
+        self.rest.split_off(..len).ok_or(FileError::Malformed("a page ends early"))?;
+        Ok(start..start + len)
+    }
+
     pub(crate) fn take(&mut self, len: usize) -> Result<Bytes> {
-        let taken = self.rest.split_off(..len).ok_or(FileError::Malformed("a page ends early"))?;
-        Ok(self.page.slice_ref(taken))
+        self.skip(len).map(|taken| self.page.slice(taken))
     }
 
     /// Reads what [`put_bytes`] wrote.

@@ -300,6 +300,10 @@ struct Pages {
 }
 
 impl Pages {
+    fn has(&self, page: &Range<u64>) -> bool {
+        self.start <= page.start && page.end <= self.start + self.bytes.len() as u64
+    }
+
     fn unseal(&self, footer: &Footer, page: Range<u64>) -> Result<Bytes> {
         let within = |offset: u64| offset.wrapping_sub(self.start) as usize;
         let stored = self.bytes.get(within(page.start)..within(page.end));

@@ -7,8 +7,9 @@ use common::ids::{Timestamp, TransactionId};
 
 use crate::error::Result;
 use crate::{
-    Access, Chores, ColumnBounds, Fate, File, FileId, FileOptions, FileWriter, KeyPart, KeyParts,
-    KeySpan, MergePolicy, PageCache, Projection, Retention, Runs, Shape, Stamp, Version, Width,
+    Access, Chores, ColumnBounds, Decoded, Fate, File, FileId, FileOptions, FileWriter, KeyPart,
+    KeyParts, KeySpan, MergePolicy, PageCache, Projection, Retention, Runs, Shape, Stamp, Version,
+    Width,
 };
 
 const ID: FileId = FileId(7);
@@ -138,10 +139,12 @@ fn read_columns(runs: &Runs) -> Result<()> {
         if !cursor.step()? {
             break;
         }
-        let Some(plain) = cursor.plain_rows(|_| true)? else { continue };
+        let Some(plain) = cursor.plain_rows(|_, rows| rows)? else { continue };
         for column in (0..WIDTHS.len()).filter_map(|column| plain.column(column)) {
-            column.append_numbers(plain.rows.clone(), &mut Vec::new());
-            column.append_codes(plain.rows.clone(), &mut Vec::new(), &mut Vec::new());
+            let (decoded, read_key) =
+                (&mut Decoded::default(), |row, key: &mut _| plain.read_key(row, key));
+            column.decode_numbers(plain.rows.clone(), decoded);
+            column.decode_cells(plain.rows.clone(), read_key, decoded);
             for row in plain.rows.clone() {
                 column.append(row, || [0; 16], &mut Vec::new());
             }

@@ -38,7 +38,7 @@ mod shape;
 mod version;
 
 pub use cache::PageCache;
-pub use chunk::Column;
+pub use chunk::{Cells, Column, Decoded};
 pub use error::FileError;
 pub use file::{
     Access, ColumnBounds, File, FileOptions, FileSummary, FileWriter, PlainRows, Projection, Source,

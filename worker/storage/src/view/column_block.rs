@@ -3,7 +3,7 @@
 
 use arrow::array::{Array, ArrayRef};
 use common::ids::{LogPosition, Timestamp};
-use table_files::{Access, Fate, KeySpan, Runs, Stamp};
+use table_files::{Access, Fate, KeySpan, Runs, Slice, Stamp};
 
 use super::ScanRange;
 use super::columns::{BLOCK_BYTES, Until, corrupt};
@@ -13,6 +13,9 @@ use crate::columns::{RowColumns, RowLayout};
 use crate::error::StorageError;
 use crate::transactions::TransactionTable;
 use crate::version::successor;
+
+/// A column reserves at most about so much for each row that it expects, even for NULL.
+const RESERVED_CELL_BYTES: usize = 20;
 
 /// What was read of the base.
 pub(super) struct Read {
@@ -40,7 +43,9 @@ pub(super) fn read(
     let mut cursor = cursor.map_err(base.error())?.projected(&projection);
     let row_bytes = row_bytes(base, range).max(1);
     let fate = transactions.fates(LogPosition(u64::MAX));
-    let mut rows = RowColumns::new(layout);
+    let reserved_row_bytes = row_bytes.max(layout.columns.len() * RESERVED_CELL_BYTES);
+    let expected = base.blocks.block_rows().min(BLOCK_BYTES.div_ceil(reserved_row_bytes));
+    let mut rows = RowColumns::with_capacity(layout, versions_up_to(base, range, expected));
     // Earlier views share the block, and may have rows whose deletions have gone from this one.
     let (mut newest, mut bytes) = (base.state.oldest, 0);
     let (mut end, mut is_clean, mut decided) = (None, true, None::<Vec<u8>>);
@@ -70,16 +75,17 @@ pub(super) fn read(
         };
         versions.clear();
         versions.push(at.0);
+        newest = newest.max(at);
         if !cursor.is_deletion() {
             let (first, start) = (rows.rows(), rows.stored_bytes());
             // Most rows follow each other in one block, and are taken column by column.
             let room = (rows_max - first).min((bytes_max - bytes).div_ceil(row_bytes));
-            let take = |stamp| match fate_of(stamp) {
-                Fate::Committed(at) if versions.len() < room => {
-                    versions.push(at.0);
-                    true
-                }
-                _ => false,
+            let take = |stamp, count: usize| {
+                let Fate::Committed(at) = fate_of(stamp) else { return 0 };
+                let taken = count.min(room - versions.len());
+                versions.extend(std::iter::repeat_n(at.0, taken));
+                newest = if taken > 0 { newest.max(at) } else { newest };
+                taken
             };
             let plain = if rows.takes_columns() { cursor.plain_rows(take) } else { Ok(None) };
             let appended = match plain.map_err(base.error())? {
@@ -93,11 +99,19 @@ pub(super) fn read(
             bytes += (rows.stored_bytes() - start).max(versions.len() * row_bytes);
         }
         cursor.key().clone_into(decided.get_or_insert_default());
-        newest = versions.iter().copied().map(Timestamp).fold(newest, Ord::max);
     }
     let (mut columns, rows) = rows.finish().map_err(|error| corrupt(base, &error))?;
     columns.iter_mut().for_each(|column| column.shrink_to_fit());
     Ok(Read { contents: Contents::new(rows, newest), columns, end, is_clean })
+}
+
+/// How many versions the files of a range have, or `limit` if that is less.
+fn versions_up_to(base: &BaseView, range: ScanRange<'_>, limit: usize) -> usize {
+    let mut slices = base.runs(range.relation).into_iter().flat_map(|it| it.slices(range.keys()));
+    let add = |sum: usize, slice: &Slice| {
+        Some(sum.saturating_add(slice.file.summary().versions as usize)).filter(|sum| *sum < limit)
+    };
+    slices.try_fold(0, add).unwrap_or(limit)
 }
 
 /// About how large the rows at the start of a range are with all their columns. A later scan may

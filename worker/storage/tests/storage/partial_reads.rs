@@ -8,10 +8,12 @@ use arrow::array::AsArray;
 use arrow::datatypes::Int64Type;
 use common::datum::Datum;
 use common::ids::{ShardId, Timestamp, TransactionId};
-use common::row::decode_row;
-use common::types::SqlType;
+use common::numeric::Numeric;
+use common::row::{decode_row, encode_row};
+use common::types::{Scalar, SqlType};
 use storage::{
-    Engine, History, Piece, Progress, RowColumn, RowLayout, ScanRange, TransactionState,
+    Change, Engine, History, Piece, Progress, Record, RowColumn, RowColumns, RowLayout, ScanRange,
+    Shape, TransactionState, Width,
 };
 
 use crate::basics::{SHARD, TABLE, decide, provisional, write};
@@ -126,4 +128,72 @@ fn cached_columns_get_their_keys_when_rows_change_or_a_part_is_read() {
     expected[15_000] = 7;
     expected.remove(29_000);
     assert_eq!(numbers(ALL), expected);
+}
+
+/// Of each type that files decode in its own way: a value for any number.
+fn values_of(number: u64) -> Vec<(SqlType, Datum)> {
+    let random = number.wrapping_mul(0x9e37_79b9_7f4a_7c15).cast_signed();
+    let float = [-0.0, f64::NAN, -f64::NAN, random as f64][number as usize % 4];
+    let text = |text: String| (Scalar::Text.into(), Datum::Text(text));
+    let decimal = |unscaled| Datum::Numeric(Numeric::from_unscaled(unscaled, 2));
+    vec![
+        (Scalar::Bool.into(), Datum::Bool(random < 0)),
+        (Scalar::Int2.into(), Datum::Int2((random >> 48) as i16)),
+        (Scalar::Int4.into(), Datum::Int4([i32::MIN, 7, i32::MAX][number as usize % 3])),
+        (Scalar::Int8.into(), Datum::Int8(random)),
+        (Scalar::Oid.into(), Datum::Oid((random >> 32) as u32)),
+        (Scalar::Date.into(), Datum::Date(9_000 - number as i32 * 7)),
+        (Scalar::Float4.into(), Datum::Float4(float as f32)),
+        (Scalar::Float8.into(), Datum::Float8(float)),
+        (SqlType::numeric(10, 2), decimal((random >> 40).into())),
+        (SqlType::numeric(30, 2), decimal(i128::from(random) << (number / 1_000))),
+        (Scalar::Uuid.into(), Datum::Uuid((i128::from(random) * i128::from(random)).to_le_bytes())),
+        (Scalar::Bytea.into(), Datum::Bytea(number.to_be_bytes().to_vec().into())),
+        text("é".repeat(number as usize % 3)),
+        text("longer than a padded copy of it".repeat(number as usize % 3)),
+        text(format!("gemäß {} mit der Nummer {}", random % 1_000, random >> 50)),
+    ]
+}
+
+#[test]
+fn columns_of_files_are_those_of_their_rows_with_and_without_nulls() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), 4 << 20);
+    let types: Vec<SqlType> = values_of(0).into_iter().map(|(ty, _)| ty).collect();
+    let change = |number: u64| {
+        // Stretches of rows have no NULL, some, and only those.
+        let is_null = |column: u64| (number + column) % 3 < [0, 0, 1, 3][number as usize / 2_000];
+        let values = values_of(number).into_iter().zip(0..);
+        let values = values.map(|((_, it), at)| if is_null(at) { Datum::Null } else { it });
+        let mut stored = Vec::new();
+        encode_row(&types, &Vec::from_iter(values), &mut stored).unwrap();
+        Change { value: Some(stored.into()), ..row(number, None) }
+    };
+    let shape =
+        Shape { widths: types.iter().copied().map(Width::of).collect(), ..Shape::default() };
+    engine.append(&[vec![(SHARD, Record::shape(TABLE, Some(&shape)))]]).unwrap();
+    // The second run divides the first into pieces of many lengths.
+    for (at, is_square) in [(1, false), (2, true)] {
+        let numbers = (0..8_000_u64).filter(|it| (it.isqrt().pow(2) == *it) == is_square);
+        engine.append(&[write(at, numbers.map(change).collect())]).unwrap();
+        engine.checkpoint().unwrap();
+    }
+    let columns = (0..types.len()).map(RowColumn::Stored).chain([RowColumn::Version]).collect();
+    let layout = RowLayout { types: types.clone(), missing: Vec::new(), columns };
+    let (view, mut of_rows) = (engine.view(SHARD), RowColumns::new(&layout));
+    let mut take = |key: &[u8], version, row: &[u8]| {
+        of_rows.append(key, version, row).unwrap();
+        ControlFlow::Continue(())
+    };
+    view.scan(ALL, Timestamp(9), None, &mut take).unwrap();
+    let ((expected, _), mut seen) = (of_rows.finish().unwrap(), 0);
+    let mut visit = |piece: Piece<'_>| {
+        let Piece::Columns { columns, rows, .. } = piece else { panic!("{piece:?}") };
+        assert_eq!(columns, Vec::from_iter(expected.iter().map(|it| it.slice(seen, rows))));
+        seen += rows;
+        ControlFlow::Continue(())
+    };
+    let progress = &mut Progress::new(true);
+    view.scan_columns(ALL, (Timestamp(9), None), &layout, progress, &mut visit).unwrap();
+    assert_eq!(seen, 8_000);
 }

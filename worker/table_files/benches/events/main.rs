@@ -21,7 +21,7 @@ use common::row::RowReader;
 use mimalloc as _;
 use relation::Relation;
 use table_files::{
-    Access, ColumnBounds, FileOptions, KeyPart, KeyParts, KeySpan, PageCache, PlainRows,
+    Access, ColumnBounds, Decoded, FileOptions, KeyPart, KeyParts, KeySpan, PageCache, PlainRows,
     Projection, Shape, Width,
 };
 use workload::{AMOUNT, Entry, HOUR, KIND, TIME, TableKey};
@@ -147,25 +147,24 @@ fn scan(
     let projection = Projection { columns: columns.collect() };
     let mut cursor = table.runs.cursor(keys, false, Access::Once).unwrap().projected(&projection);
     while cursor.step().unwrap() {
-        visit(&cursor.plain_rows(|_| true).unwrap().unwrap());
+        visit(&cursor.plain_rows(|_, rows| rows).unwrap().unwrap());
     }
 }
 
 /// Sums the amounts of each kind, and returns the number of rows.
 fn grouped(table: &Relation<'_>) -> u64 {
     let mut groups = BTreeMap::<Vec<u8>, (u64, i64)>::new();
-    let mut amounts = Vec::new();
-    let mut kind = Vec::new();
+    let [mut amounts, mut kinds] = [(); 2].map(|()| Decoded::default());
     scan(table, KeySpan::ALL, [KIND, AMOUNT], |plain| {
-        amounts.clear();
-        assert!(plain.column(AMOUNT).unwrap().append_numbers(plain.rows.clone(), &mut amounts));
-        let kinds = plain.column(KIND).unwrap();
-        for (row, amount) in plain.rows.clone().zip(&amounts) {
-            kind.clear();
-            kinds.append(row, Vec::new, &mut kind);
-            match groups.get_mut(&kind) {
+        assert!(plain.column(AMOUNT).unwrap().decode_numbers(plain.rows.clone(), &mut amounts));
+        let read_key = |row, key: &mut _| plain.read_key(row, key);
+        plain.column(KIND).unwrap().decode_cells(plain.rows.clone(), read_key, &mut kinds);
+        let mut start = 0;
+        for (end, amount) in kinds.cells.ends.iter().zip(&amounts.numbers) {
+            let kind = &kinds.cells.bytes[std::mem::replace(&mut start, *end)..*end];
+            match groups.get_mut(kind) {
                 Some((rows, sum)) => (*rows, *sum) = (*rows + 1, *sum + amount),
-                None => drop(groups.insert(kind.clone(), (1, *amount))),
+                None => drop(groups.insert(kind.to_vec(), (1, *amount))),
             }
         }
     });
@@ -174,12 +173,13 @@ fn grouped(table: &Relation<'_>) -> u64 {
 
 fn one_hour(table: &Relation<'_>, from: i64) -> usize {
     let hour = [ColumnBounds { column: TIME, numbers: from..=from + HOUR - 1 }];
-    let (mut times, mut position) = (Vec::new(), Vec::new());
+    let (mut times, mut position, mut events) = (Decoded::default(), Vec::new(), 0);
     while let Some(keys) = table.runs.next_within(&position, table.widths(), &hour).unwrap() {
         scan(table, KeySpan { lo: &keys.start, hi: Some(&keys.end) }, [TIME; 2], |plain| {
-            assert!(plain.column(TIME).unwrap().append_numbers(plain.rows.clone(), &mut times));
+            assert!(plain.column(TIME).unwrap().decode_numbers(plain.rows.clone(), &mut times));
+            events += times.numbers.iter().filter(|time| hour[0].numbers.contains(time)).count();
         });
         position = keys.end;
     }
-    times.iter().filter(|time| hour[0].numbers.contains(time)).count()
+    events
 }

@@ -4,6 +4,7 @@
 
 use std::collections::hash_map::Entry;
 use std::hash::Hash;
+use std::ops::Range;
 
 use rustc_hash::FxHashMap;
 
@@ -19,6 +20,8 @@ const SHORT_BITS: u32 = 8;
 #[derive(Debug)]
 pub(crate) struct Numbers {
     dictionary: Option<Packed>,
+    /// The size of the dictionary.
+    distinct: usize,
     /// The numbers, or their positions in the dictionary.
     codes: Packed,
 }
@@ -44,13 +47,36 @@ impl Numbers {
     pub(crate) fn parse(input: &mut Input<'_>, count: usize) -> Result<Self> {
         let distinct = input.count(count)?;
         let dictionary = (distinct > 0).then(|| Packed::parse(input, distinct)).transpose()?;
-        Ok(Self { dictionary, codes: Packed::parse(input, count)? })
+        Ok(Self { dictionary, distinct, codes: Packed::parse(input, count)? })
     }
 
     #[inline]
     pub(crate) fn get(&self, index: usize) -> i64 {
         let code = self.codes.get(index);
         self.dictionary.as_ref().map_or(code, |dictionary| dictionary.get(code as usize))
+    }
+
+    /// The number that all are, if the encoding shows that.
+    #[inline]
+    pub(crate) fn constant(&self) -> Option<i64> {
+        self.codes.constant().filter(|_| self.dictionary.is_none())
+    }
+
+    /// Appends the numbers at some indexes.
+    pub(crate) fn extend(&self, indexes: Range<usize>, out: &mut Vec<i64>) {
+        let Some(dictionary) = &self.dictionary else { return self.codes.extend(indexes, out) };
+        if indexes.len() < self.distinct {
+            return out.extend(indexes.map(|index| self.get(index)));
+        }
+        // The dictionary lies behind the codes while they are replaced.
+        let (start, count) = (out.len(), indexes.len());
+        self.codes.extend(indexes, out);
+        dictionary.extend(0..self.distinct, out);
+        let (codes, dictionary) = out[start..].split_at_mut(count);
+        for code in codes {
+            *code = dictionary.get(*code as usize).copied().unwrap_or_default();
+        }
+        out.truncate(start + count);
     }
 }
 

@@ -9,6 +9,8 @@
 //! | … | base, step and slope, each in as many bytes as it needs |
 //! | ⌈n × bits/8⌉ | the distances, from the lowest bit on |
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use crate::codec::{Input, put_number, put_signed};
@@ -20,6 +22,10 @@ const SLOPE_SHIFT: u32 = 8;
 const LINE_RANGE_MAX: u64 = 1 << 48;
 /// Up to so many bits lie within 8 bytes wherever they begin. More are rounded up to 64.
 const UNALIGNED_BITS_MAX: u32 = 56;
+/// So many distances fill whole bytes, so each such batch has them at the same bits.
+const BATCH: usize = 8;
+/// The distances of a batch lie within so many bytes.
+const BATCH_BYTES_MAX: usize = BATCH * size_of::<u64>();
 
 /// How some numbers are packed.
 #[derive(Clone, Copy, Debug)]
@@ -139,6 +145,60 @@ impl Packed {
         };
         self.packing.number(index, word >> (bit % 8) & self.mask)
     }
+
+    /// The number that all are, if the packing shows that.
+    #[inline]
+    pub(super) fn constant(&self) -> Option<i64> {
+        (self.packing.bits == 0 && self.packing.slope == 0).then_some(self.packing.base)
+    }
+
+    /// Appends the numbers at some indexes.
+    pub(super) fn extend(&self, indexes: Range<usize>, out: &mut Vec<i64>) {
+        if indexes.len() < BATCH {
+            return out.extend(indexes.map(|index| self.get(index)));
+        }
+        let (Packing { base, step, slope, bits }, start) = (self.packing, out.len());
+        out.resize(start + indexes.len().next_multiple_of(BATCH), base);
+        if bits > 0 {
+            let bit = indexes.start * bits as usize;
+            let distances = self.distances.get(bit / 8..).unwrap_or_default();
+            let (rest, batches) = self.unpack(distances, bit % 8, out[start..].as_chunks_mut().0);
+            // The last batches are read from a copy, which is long enough for their words.
+            let (mut padded, rest) =
+                ([0; 2 * BATCH_BYTES_MAX], &rest[..rest.len().min(BATCH_BYTES_MAX)]);
+            padded[..rest.len()].copy_from_slice(rest);
+            self.unpack(&padded, bit % 8, batches);
+        }
+        out.truncate(start + indexes.len());
+        if slope != 0 {
+            for (number, index) in out[start..].iter_mut().zip(indexes) {
+                *number = number.wrapping_add(self.packing.rise(index).wrapping_mul(step as i64));
+            }
+        }
+    }
+
+    /// Fills batches with numbers that lack their rise, from a bit of the first byte on and while
+    /// the bytes suffice for any batch. It returns the bytes and the batches that are left.
+    fn unpack<'a, 'b>(
+        &self,
+        mut bytes: &'a [u8],
+        first_bit: usize,
+        mut batches: &'b mut [[i64; BATCH]],
+    ) -> (&'a [u8], &'b mut [[i64; BATCH]]) {
+        let (Packing { base, step, bits, .. }, mask) = (self.packing, self.mask);
+        let starts: [usize; BATCH] = std::array::from_fn(|at| first_bit + at * bits as usize);
+        while let Some(window) = bytes.first_chunk::<BATCH_BYTES_MAX>()
+            && let Some(batch) = batches.split_off_first_mut()
+        {
+            for (number, bit) in batch.iter_mut().zip(starts) {
+                let word = window[(bit / 8).min(BATCH_BYTES_MAX - 8)..].first_chunk();
+                let distance = word.map_or(0, |word| u64::from_le_bytes(*word)) >> (bit % 8) & mask;
+                *number = base.wrapping_add(distance.wrapping_mul(step) as i64);
+            }
+            bytes = &bytes[bits as usize..];
+        }
+        (bytes, batches)
+    }
 }
 
 fn bits_of(largest: u64) -> u32 {
@@ -151,4 +211,28 @@ fn greatest_common_divisor(mut one: u64, mut other: u64) -> u64 {
         (one, other) = (other, one % other);
     }
     one
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_range_of_every_width_comes_back() {
+        for (bits, slope) in (0..=u64::BITS).flat_map(|bits| [(bits, 0), (bits, 1_000)]) {
+            let random = |index: u64| index.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            let distance = |index| random(index).checked_shr(u64::BITS - bits).unwrap_or(0);
+            let number = |index| distance(index).wrapping_add(index * slope).wrapping_mul(3) as i64;
+            let (numbers, mut page) = (Vec::from_iter((0..700).map(number)), Vec::new());
+            Packed::encode(&numbers, &mut page);
+            let packed = Packed::parse(&mut Input::new(&page.into()), numbers.len()).unwrap();
+            for start in (0..9).chain(680..700) {
+                for end in [start + 1, start + 8, start + 21, 700].map(|end| end.min(700)) {
+                    let mut out = vec![5];
+                    packed.extend(start..end, &mut out);
+                    assert_eq!((out[0], &out[1..]), (5, &numbers[start..end]), "{bits} bits");
+                }
+            }
+        }
+    }
 }

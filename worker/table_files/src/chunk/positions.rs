@@ -16,7 +16,7 @@ pub(crate) struct Positions {
     /// At least 1.
     pub(crate) count: usize,
     keys: Strings,
-    written: Numbers,
+    pub(crate) written: Numbers,
 }
 
 impl Positions {

@@ -28,12 +28,15 @@ const SYMBOLS: u8 = 2;
 const MASKED_BYTES_MAX: usize = 256;
 /// Symbols are not tried for strings that take no more bytes than this on average.
 const SHORT_BYTES: usize = 4;
+/// The strings of a dictionary are copied in pieces of this size if none is longer.
+const PADDED_BYTES: usize = 32;
 
 /// Byte strings in one allocation.
 #[derive(Debug, Default)]
-pub(crate) struct Cells {
-    pub(crate) bytes: Vec<u8>,
-    ends: Vec<usize>,
+pub struct Cells {
+    pub bytes: Vec<u8>,
+    /// Where each ends in `bytes`.
+    pub ends: Vec<usize>,
 }
 
 impl Cells {
@@ -53,6 +56,39 @@ impl Cells {
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();
+    }
+
+    /// Adds the cell that `write` appends.
+    #[inline]
+    pub(crate) fn push_with(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+        write(&mut self.bytes);
+        self.ends.push(self.bytes.len());
+    }
+
+    /// Adds cells of a dictionary by their positions. An unknown position gives an empty cell.
+    fn extend_coded(&mut self, dictionary: &[&[u8]], codes: &[i64]) {
+        let longest = dictionary.iter().map(|cell| cell.len()).max().unwrap_or(0);
+        if longest > PADDED_BYTES {
+            let cells = codes.iter().map(|code| dictionary.get(*code as usize).copied());
+            return cells.for_each(|cell| self.push(cell.unwrap_or_default()));
+        }
+        // A copy of a constant size needs no call, and the next one overwrites its padding.
+        let pad = |cell: &&[u8]| {
+            let mut padded = [0; PADDED_BYTES];
+            padded[..cell.len()].copy_from_slice(cell);
+            (padded, cell.len())
+        };
+        let (dictionary, mut end) = (Vec::from_iter(dictionary.iter().map(pad)), self.bytes.len());
+        self.bytes.resize(end + codes.len() * longest + PADDED_BYTES, 0);
+        let bytes = self.bytes.as_mut_slice();
+        self.ends.extend(codes.iter().map(move |code| {
+            if let Some((padded, len)) = dictionary.get(*code as usize) {
+                bytes[end..][..PADDED_BYTES].copy_from_slice(padded);
+                end += len;
+            }
+            end
+        }));
+        self.bytes.truncate(self.ends.last().copied().unwrap_or(0));
     }
 }
 
@@ -136,23 +172,40 @@ impl Strings {
         self.append_stored(self.codes.as_ref().map_or(index, |it| it.get(index) as usize), out);
     }
 
-    /// See [`super::Column::append_codes`].
-    pub(crate) fn append_codes<'b>(
-        &self,
-        indexes: Range<usize>,
-        out: &mut Vec<i64>,
-        buffer: &'b mut Vec<u8>,
-    ) -> Option<Vec<&'b [u8]>> {
-        let codes = self.codes.as_ref().filter(|_| self.distinct <= indexes.len())?;
-        out.extend(indexes.map(|index| codes.get(index)));
-        let range_of = |code| {
-            let start = buffer.len();
-            self.append_stored(code, buffer);
-            start..buffer.len()
+    /// Adds the strings at some indexes. `buffer` is overwritten.
+    pub(crate) fn extend(&self, indexes: Range<usize>, out: &mut Cells, buffer: &mut Vec<i64>) {
+        out.ends.reserve(indexes.len());
+        match &self.codes {
+            None => self.extend_stored(indexes, out, buffer),
+            Some(_) if indexes.len() < 2 * self.distinct => {
+                indexes.for_each(|index| out.push_with(|out| self.append(index, out)));
+            }
+            Some(codes) => {
+                let mut dictionary = Cells::default();
+                self.extend_stored(0..self.distinct, &mut dictionary, buffer);
+                buffer.clear();
+                codes.extend(indexes, buffer);
+                out.extend_coded(&dictionary.all(), buffer);
+            }
+        }
+    }
+
+    fn extend_stored(&self, indexes: Range<usize>, out: &mut Cells, buffer: &mut Vec<i64>) {
+        let Layout::Varying { starts, symbols } = &self.layout else {
+            out.bytes.reserve(indexes.len() * self.common.len().min(MASKED_BYTES_MAX));
+            return indexes.for_each(|index| out.push_with(|out| self.append_stored(index, out)));
         };
-        let ranges: Vec<_> = (0..self.distinct).map(range_of).collect();
-        let buffer = &*buffer;
-        Some(ranges.into_iter().map(|range| &buffer[range]).collect())
+        buffer.clear();
+        starts.extend(indexes.start..indexes.end + 1, buffer);
+        let stored = |[start, end]: &[i64; 2]| self.data.get(*start as usize..*end as usize);
+        let remainders = buffer.array_windows().map(|ends| stored(ends).unwrap_or_default());
+        match symbols {
+            Some(symbols) => symbols.expand_all(&self.common, remainders, out),
+            None => remainders.for_each(|remainder| {
+                out.bytes.extend_from_slice(&self.common);
+                out.push(remainder);
+            }),
+        }
     }
 
     #[inline]
@@ -163,6 +216,10 @@ impl Strings {
             Layout::Masked { offsets } => {
                 let own = self.data.get(index.wrapping_mul(offsets.len())..).unwrap_or_default();
                 let string = &mut out[start..];
+                // Random strings differ at every offset.
+                if let Some(own) = own.get(..string.len()).filter(|it| it.len() == offsets.len()) {
+                    return string.copy_from_slice(own);
+                }
                 for (offset, byte) in offsets.iter().zip(own) {
                     if let Some(place) = string.get_mut(usize::from(*offset)) {
                         *place = *byte;

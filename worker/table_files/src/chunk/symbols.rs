@@ -15,6 +15,8 @@ const SYMBOL_BYTES_MAX: usize = 8;
 const SAMPLE_BYTES: usize = 16 << 10;
 /// A longer string gives only its beginning to the sample.
 const SAMPLED_BYTES_MAX: usize = 4 << 10;
+/// The room for many expanded strings grows in steps of this size.
+const SPARE_BYTES: usize = 4 << 10;
 
 #[derive(Debug)]
 pub(crate) struct SymbolTable {
@@ -44,10 +46,40 @@ impl SymbolTable {
 
     #[inline]
     pub(super) fn expand(&self, codes: &[u8], out: &mut Vec<u8>) {
+        let start = out.len();
+        out.resize(start + codes.len() * SYMBOL_BYTES_MAX, 0);
+        let len = self.expand_into(codes, &mut out[start..]);
+        out.truncate(start + len);
+    }
+
+    /// Adds a cell for each string of codes, which begins with `prefix`.
+    pub(super) fn expand_all<'a>(
+        &self,
+        prefix: &[u8],
+        strings: impl Iterator<Item = &'a [u8]>,
+        out: &mut Cells,
+    ) {
+        let mut end = out.bytes.len();
+        for codes in strings {
+            let room = end + prefix.len() + codes.len() * SYMBOL_BYTES_MAX;
+            if out.bytes.len() < room {
+                out.bytes.resize(room + SPARE_BYTES, 0);
+            }
+            if !prefix.is_empty() {
+                out.bytes[end..][..prefix.len()].copy_from_slice(prefix);
+                end += prefix.len();
+            }
+            end += self.expand_into(codes, &mut out.bytes[end..]);
+            out.ends.push(end);
+        }
+        out.bytes.truncate(end);
+    }
+
+    /// Returns the length of the string. `out` has room for a whole symbol for each code.
+    #[inline]
+    fn expand_into(&self, codes: &[u8], out: &mut [u8]) -> usize {
         // Each symbol is copied whole, and the next one overwrites what is beyond its length.
-        let mut end = out.len();
-        out.resize(end + codes.len() * SYMBOL_BYTES_MAX, 0);
-        let mut codes = codes.iter();
+        let (mut codes, mut end) = (codes.iter(), 0);
         while let Some(&code) = codes.next() {
             if code == ESCAPE_CODE {
                 out[end] = codes.next().copied().unwrap_or_default();
@@ -57,7 +89,7 @@ impl SymbolTable {
                 end += usize::from(self.lengths[usize::from(code)]);
             }
         }
-        out.truncate(end);
+        end
     }
 }
 
@@ -92,19 +124,13 @@ impl SymbolTrainer {
         }
         let Self::Trained(trained) = self else { return None };
         let (compressor, table) = &**trained;
-        let mut coded = Cells::default();
-        let mut expanded = Vec::new();
-        for cell in cells {
-            let codes = compressor.compress(cell);
-            // The library calls itself unfinished, so nothing is stored that does not come back.
-            expanded.clear();
-            table.expand(&codes, &mut expanded);
-            if expanded != *cell {
-                return None;
-            }
-            coded.push(&codes);
-        }
-        Some(coded)
+        let (mut coded, mut expanded) = (Cells::default(), Cells::default());
+        coded.ends.reserve(cells.len());
+        cells.iter().for_each(|cell| coded.push(&compressor.compress(cell)));
+        // The library calls itself unfinished, so nothing is stored that does not come back.
+        expanded.bytes.reserve(cells.iter().map(|cell| cell.len()).sum::<usize>() + SPARE_BYTES);
+        table.expand_all(&[], coded.all().into_iter(), &mut expanded);
+        (expanded.all() == cells).then_some(coded)
     }
 
     fn train(sample: &Cells) -> Self {

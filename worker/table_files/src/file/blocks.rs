@@ -13,6 +13,10 @@ use crate::error::{FileError, Result};
 use crate::rows::Width;
 use crate::version::Position;
 
+/// A sequential reader reads the pages of so many blocks at once. It may need no further ones, and
+/// these stay in the processor's cache until they are decoded.
+const BLOCKS_PER_READ: usize = 4;
+
 /// How much of a file a reader expects to need.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
@@ -22,7 +26,7 @@ pub enum Access {
     Onward,
     /// It reads single blocks, and caches none.
     Once,
-    /// It reads the rest of a group of blocks at once, goes on to the next, and caches none.
+    /// It reads a few blocks at once, goes on to the next ones, and caches none.
     Sequential,
 }
 
@@ -42,7 +46,7 @@ struct Group {
     access: Access,
     number: usize,
     index: Arc<IndexPage>,
-    /// Its narrow pages and its wide ones, from the first that a sequential reader has needed.
+    /// The narrow pages and the wide ones that a sequential reader has read last.
     pages: [Option<Pages>; 2],
 }
 
@@ -82,10 +86,11 @@ impl Group {
         if self.access == Access::Once {
             return self.file.page(section, page);
         }
-        let rest = page.start..self.index.all_pages(section).end;
+        let next =
+            || self.index.pages(section, block..self.index.count.min(block + BLOCKS_PER_READ));
         let pages = match &mut self.pages[usize::from(section == Section::Wide)] {
-            Some(pages) if pages.start <= page.start => pages,
-            other => other.insert(self.file.pages(section, rest, self.access)?),
+            Some(pages) if pages.has(&page) => pages,
+            other => other.insert(self.file.pages(section, next(), self.access)?),
         };
         pages.unseal(&self.file.footer, page)
     }
@@ -141,7 +146,7 @@ impl Blocks {
     /// A column of the block. The one after the file's last has the tails.
     pub(super) fn column(&mut self, column: usize) -> Result<Column> {
         let chunk = match &self.block.chunks[column] {
-            ChunkPlace::Narrow(chunk) => chunk,
+            ChunkPlace::Narrow(range) => &self.block.page.slice(range.clone()),
             ChunkPlace::Wide(range) => {
                 let page = match &mut self.wide {
                     Some(page) => page,

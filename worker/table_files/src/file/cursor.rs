@@ -28,11 +28,10 @@ pub struct PlainRows<'a> {
 }
 
 impl PlainRows<'_> {
-    /// The key of one of the rows, which is put together in `buffer`.
+    /// Replaces `key` by that of one of the rows.
     #[inline]
-    pub fn key<'b>(&self, row: usize, buffer: &'b mut Vec<u8>) -> &'b [u8] {
-        self.positions.read_key(row, buffer);
-        buffer
+    pub fn read_key(&self, row: usize, key: &mut Vec<u8>) {
+        self.positions.read_key(row, key);
     }
 
     /// A column that the cursor's projection needs; `None` if the rows were written without it.
@@ -50,6 +49,8 @@ pub(crate) struct FileCursor {
     /// The block's needed columns and its tails; empty until a value is asked for.
     columns: Vec<Option<Column>>,
     value: Vec<u8>,
+    /// A buffer for the stamps of many versions.
+    stamps: Vec<i64>,
 }
 
 impl FileCursor {
@@ -90,9 +91,8 @@ impl FileCursor {
         let blocks = Blocks::open(file, root, access, group, position)?;
         let rank = blocks.block.positions.rank(position, &mut key);
         let last = blocks.block.positions.count - 1;
-        let stamp = Stamp::default();
-        let mut cursor =
-            Self { blocks, row: 0, key, stamp, columns: Vec::new(), value: Vec::new() };
+        let (stamp, columns, value, stamps) = Default::default();
+        let mut cursor = Self { blocks, row: 0, key, stamp, columns, value, stamps };
         cursor.go_to(rank.min(last));
         Ok((cursor, rank > last))
     }
@@ -123,7 +123,7 @@ impl FileCursor {
             return Ok(Version { key: &self.key, stamp: self.stamp, value: None });
         }
         if self.columns.is_empty() {
-            self.columns = self.parse_columns(projection)?;
+            self.parse_columns(projection)?;
         }
         let Self { blocks, row, key, columns, value, .. } = self;
         let append = |column: usize, out: &mut Vec<u8>| {
@@ -143,7 +143,7 @@ impl FileCursor {
         &mut self,
         projection: &Projection,
         end: &[u8],
-        mut take: impl FnMut(Stamp) -> bool,
+        take: impl FnMut(Stamp, usize) -> usize,
     ) -> Result<Option<PlainRows<'_>>> {
         let widths = &self.blocks.root.widths;
         let agrees = projection.columns.iter().zip(widths).all(|(own, width)| own.0 == *width);
@@ -152,11 +152,11 @@ impl FileCursor {
         }
         let columns = widths.len();
         if self.columns.is_empty() {
-            self.columns = self.parse_columns(Some(projection))?;
+            self.parse_columns(Some(projection))?;
         }
         let (block, first) = (&*self.blocks.block, self.row);
         let below_end = block.positions.rank_after(first, start_of(end), &mut self.value);
-        let taken = (first + 1..below_end).take_while(|row| take(block.stamp(*row))).count();
+        let taken = block.take_stamps(first + 1..below_end, &mut self.stamps, take);
         if taken > 0 {
             self.go_to(first + taken);
         }
@@ -164,18 +164,23 @@ impl FileCursor {
         Ok(Some(PlainRows { rows: first..self.row + 1, positions, columns }))
     }
 
-    fn parse_columns(&mut self, projection: Option<&Projection>) -> Result<Vec<Option<Column>>> {
-        let root = Arc::clone(&self.blocks.root);
+    fn parse_columns(&mut self, projection: Option<&Projection>) -> Result<()> {
+        let widths = &self.blocks.root.widths;
         // A file with other widths has divided its rows at other places.
         let agreeing = projection
-            .map(|it| &it.columns[..it.columns.len().min(root.widths.len())])
-            .filter(|columns| columns.iter().zip(&root.widths).all(|(own, width)| own.0 == *width))
+            .map(|it| &it.columns[..it.columns.len().min(widths.len())])
+            .filter(|columns| columns.iter().zip(widths).all(|(own, width)| own.0 == *width))
             .unwrap_or_default();
-        let is_needed =
-            |column: usize| agreeing.get(column).is_none_or(|(_, is_needed)| *is_needed);
-        (0..=root.widths.len())
-            .map(|column| is_needed(column).then(|| self.blocks.column(column)).transpose())
-            .collect()
+        // After an error the cursor has no columns, and not only some.
+        let mut columns = std::mem::take(&mut self.columns);
+        columns.resize_with(widths.len() + 1, || None);
+        for (position, column) in columns.iter_mut().enumerate() {
+            if agreeing.get(position).is_none_or(|(_, is_needed)| *is_needed) {
+                *column = Some(self.blocks.column(position)?);
+            }
+        }
+        self.columns = columns;
+        Ok(())
     }
 
     /// Goes to the next version. It returns false and stays if there is none.

@@ -52,7 +52,7 @@ impl IndexPage {
         self.pages(section, 0..self.count)
     }
 
-    fn pages(&self, section: Section, items: Range<usize>) -> Range<u64> {
+    pub(super) fn pages(&self, section: Section, items: Range<usize>) -> Range<u64> {
         let offsets =
             &self.offsets[usize::from(matches!(section, Section::Wide | Section::Filter))];
         offsets.get(items.start) as u64..offsets.get(items.end) as u64

@@ -140,12 +140,16 @@ impl<'a> RunsCursor<'a> {
     }
 
     /// Instead of [`Self::version`], for a projected cursor that goes forward: the row that it is
-    /// at and some that follow, as columns. Each of the others is the newest version of its key,
-    /// and `take` says whether it is wanted. The cursor is at the last one afterwards.
+    /// at and some that follow, as columns. Each of the others is the newest version of its key.
+    /// `take` gets the stamp of the next ones and their number, and says how many of them are
+    /// wanted. The cursor is at the last one afterwards.
     ///
     /// It is `None` if the block also has deletions, older versions or rows of other columns.
     #[inline]
-    pub fn plain_rows(&mut self, take: impl FnMut(Stamp) -> bool) -> Result<Option<PlainRows<'_>>> {
+    pub fn plain_rows(
+        &mut self,
+        take: impl FnMut(Stamp, usize) -> usize,
+    ) -> Result<Option<PlainRows<'_>>> {
         let Some(projection) = self.projection.filter(|_| !self.walk.reverse) else {
             return Ok(None);
         };

@@ -10,7 +10,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use table_files::{
-    Access, ColumnBounds, File, FileOptions, KeySpan, PlainRows, Projection, Runs, Width,
+    Access, Cells, ColumnBounds, Decoded, File, FileOptions, KeySpan, PlainRows, Projection, Runs,
+    Width,
 };
 
 use crate::files::sample;
@@ -35,20 +36,24 @@ fn number_of(cell: &[u8]) -> Option<i64> {
 fn check_rows(plain: &PlainRows<'_>, widths: &[Width], versions: &[Owned]) {
     for position in 0..widths.len() {
         let column = plain.column(position).unwrap();
-        let mut numbers = Vec::new();
-        let has_numbers = column.append_numbers(plain.rows.clone(), &mut numbers);
-        let (mut codes, mut buffer) = (Vec::new(), Vec::new());
-        let dictionary = column.append_codes(plain.rows.clone(), &mut codes, &mut buffer);
+        let [mut numbers, mut cells] = [(); 2].map(|()| Decoded::default());
+        let has_numbers = column.decode_numbers(plain.rows.clone(), &mut numbers);
+        column.decode_cells(plain.rows.clone(), |row, key| plain.read_key(row, key), &mut cells);
+        let (Cells { bytes, ends }, mut key, mut start) = (&cells.cells, Vec::new(), 0);
+        assert!(ends.len() == versions.len() && ends.last() == Some(&bytes.len()));
+        assert!(!has_numbers || numbers.numbers.len() == versions.len());
         for (index, (row, version)) in plain.rows.clone().zip(versions).enumerate() {
-            assert_eq!(plain.key(row, &mut Vec::new()), version.key);
+            plain.read_key(row, &mut key);
+            assert_eq!(key, version.key);
             let expected = cell(version.value.as_ref().unwrap(), widths, position).unwrap();
             let mut value = Vec::new();
             let has_value = column.append(row, || &version.key, &mut value);
             assert_eq!(has_value.then_some(&*value), expected);
-            assert!(
-                dictionary.as_ref().is_none_or(|it| Some(it[codes[index] as usize]) == expected)
-            );
-            assert!(!has_numbers || Some(numbers[index]) == expected.and_then(number_of));
+            let is_present = |it: &Decoded| it.present.is_empty() || it.present[index];
+            let decoded = &bytes[std::mem::replace(&mut start, ends[index])..ends[index]];
+            assert_eq!((is_present(&cells), decoded), (has_value, &*value));
+            let number = || is_present(&numbers).then_some(numbers.numbers[index]);
+            assert!(!has_numbers || number() == expected.and_then(number_of));
         }
     }
     assert!(plain.column(widths.len()).is_none());
@@ -85,7 +90,11 @@ fn plain_rows_are_the_versions_of_their_range() {
         let mut cursor = runs.cursor(keys, false, Access::Once).unwrap().projected(&projection);
         while cursor.step().unwrap() {
             let (first, mut seen) = (cursor.key().to_vec(), vec![cursor.stamp()]);
-            let take = |stamp| random.random_ratio(9, 10).then(|| seen.push(stamp)).is_some();
+            let take = |stamp, rows| {
+                let taken = (0..rows).take_while(|_| random.random_ratio(49, 50)).count();
+                seen.extend(std::iter::repeat_n(stamp, taken));
+                taken
+            };
             let plain = cursor.plain_rows(take).unwrap();
             let own = rest.split_off(..seen.len()).unwrap();
             assert!(own[0].key == first && own.iter().map(|it| it.stamp).eq(seen), "seed {seed}");
@@ -160,7 +169,7 @@ fn count_rows(file: &Arc<File>, bounds: &[ColumnBounds], column: usize) -> usize
         let keys = KeySpan { lo: &keys.start, hi: Some(&keys.end) };
         let mut cursor = runs.cursor(keys, false, Access::Once).unwrap().projected(&projection);
         while cursor.step().unwrap() {
-            rows += cursor.plain_rows(|_| true).unwrap().unwrap().rows.len();
+            rows += cursor.plain_rows(|_, rows| rows).unwrap().unwrap().rows.len();
         }
     }
     rows
