@@ -473,8 +473,9 @@ impl SqlType {
     }
 
     /// Whether it is one of these.
+    #[inline]
     pub fn is_vector(self) -> bool {
-        self.vector().is_some()
+        self.is_array && self.vector().is_some()
     }
 
     fn vector(self) -> Option<(Scalar, u32, &'static str)> {

@@ -8,7 +8,7 @@
 //!   [`foreign_keys`] (compiled keys) and [`write_set`] (a statement's writes by worker and
 //!   partition). [`rerouting`] follows partitions that have moved. [`sync_index`] and [`mirror`]
 //!   add the writes that go with a row. `target_writes` turns a changed row into writes, and
-//!   `duplicate_keys` a refused write into its error.
+//!   `duplicate_keys` a refused write into its error. An [`arena`] holds the bytes of many writes.
 //! - [`counterparts`]: when a constraint or an index of a partition is the same as its table's.
 //! - The change stream: [`capture`] (what a table's writers note, and what publications demand of
 //!   them) and [`notes`] (the format).
@@ -30,6 +30,7 @@
 //! - The rows of system relations are computed above this crate, behind
 //!   [`schema_view::SystemCatalog`].
 
+pub mod arena;
 pub mod built_in;
 pub mod capture;
 pub mod counterparts;

@@ -31,13 +31,14 @@ use partition::bounds::Bounds;
 use rpc::worker_api::LockMode;
 use types::format_settings::FormatSettings;
 
+use crate::arena::Arena;
 use crate::capture::Captured;
 use crate::foreign_keys::TableKeys;
 use crate::mirror::Mirror;
 use crate::not_null;
 use crate::partition_routing::Membership;
 use crate::sync_index::SyncIndex;
-use crate::write_set::Destination;
+use crate::write_set::{Destination, WriteSet};
 
 /// A CHECK constraint, ready to run over visible rows.
 pub struct CompiledCheck {
@@ -350,31 +351,37 @@ impl TargetTable {
 
     /// The encoded key of a stored row.
     pub fn key(&self, stored: &[Datum]) -> Result<Bytes, Report> {
+        self.key_in(&mut Arena::default(), stored)
+    }
+
+    /// The same for one of many.
+    pub fn key_in(&self, arena: &mut Arena, stored: &[Datum]) -> Result<Bytes, Report> {
         let values: Cow<'_, [Datum]> = match &self.key_positions[..] {
             all @ [first, ..] if all.iter().copied().eq(*first..first + all.len()) => {
                 stored[*first..][..all.len()].into()
             }
             all => all.iter().map(|&at| stored[at].clone()).collect(),
         };
-        let mut key = Vec::with_capacity(32);
-        self.table.partitioning.key.encode(&values, &mut key).map_err(|e| e.report())?;
-        Ok(key.into())
+        arena.make(|key| {
+            key.reserve(32);
+            self.table.partitioning.key.encode(&values, key).map_err(|e| e.report())
+        })
     }
 
-    /// The bytes of a stored row.
-    pub fn encode(&self, stored: &[Datum], stamp: Option<u32>) -> Result<Bytes, Report> {
+    /// The bytes of a stored row that is to be added to these writes.
+    pub(crate) fn encode(&self, writes: &mut WriteSet, stored: &[Datum]) -> Result<Bytes, Report> {
         let size = |value: &Datum| match value {
             Datum::Text(text) => text.len() + 3,
             Datum::Bytea(bytes) => bytes.len() + 3,
             Datum::Uuid(_) | Datum::Interval(_) | Datum::Numeric(_) => 16,
             _ => 8,
         };
-        let mut out = Vec::with_capacity(8 + stored.iter().map(size).sum::<usize>());
-        row::encode_row(&self.row_types, stored, &mut out).map_err(|e| e.report())?;
-        if let Some(xmin) = stamp {
-            row::stamp(&mut out, xmin);
-        }
-        Ok(out.into())
+        writes.arena.make(|out| {
+            out.reserve(8 + stored.iter().map(size).sum::<usize>());
+            row::encode_row(&self.row_types, stored, out).map_err(|e| e.report())?;
+            writes.stamp.inspect(|xmin| row::stamp(out, *xmin));
+            Ok(())
+        })
     }
 
     /// The values of a stored row's bytes.

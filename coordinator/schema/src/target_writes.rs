@@ -34,7 +34,8 @@ impl TargetTable {
             writes.add_event(RowEvent {
                 table: self.table.oid,
                 storage: self.table.storage,
-                key: key.clone(),
+                // The event may outlast the other keys of an arena.
+                key: Bytes::copy_from_slice(key),
                 old,
                 new,
                 moved_to: None,
@@ -109,7 +110,7 @@ impl TargetTable {
     }
 
     fn put(&self, writes: &mut WriteSet, key: Bytes, stored: &[Datum]) -> Result<(), Report> {
-        let row = self.encode(stored, writes.stamp)?;
+        let row = self.encode(writes, stored)?;
         for index in &self.sync_indexes {
             if let Some(entry) = index.entry(stored, &key)? {
                 let precondition = entry.precondition();
@@ -190,7 +191,7 @@ impl TargetTable {
                 writes.add(index.destination(), after.key, Some(after.value), precondition);
             }
         }
-        let row = self.encode(new, writes.stamp)?;
+        let row = self.encode(writes, new)?;
         self.mirror.iter().try_for_each(|mirror| mirror.update(writes, old, new, row.clone()))?;
         writes.add(self.destination(), key, Some(row), precondition);
         Ok(())

@@ -16,6 +16,7 @@ use partition::bounds::Bounds;
 use rpc::worker_api::{PartitionRef, PartitionWrites, Precondition, RowWrite};
 use serde::{Deserialize, Serialize};
 
+use crate::arena::Arena;
 use crate::notes::{Note, Notes};
 use crate::rerouting::has_moved;
 
@@ -49,6 +50,8 @@ pub struct WriteSet {
     copied: Vec<RelationId>,
     bytes: usize,
     rows: usize,
+    /// For the bytes of its rows.
+    pub(crate) arena: Arena,
     /// What foreign keys must know of the rows.
     events: Vec<RowEvent>,
     event_bytes: usize,

@@ -184,6 +184,17 @@ impl Tree {
         self.root.children.is_empty()
     }
 
+    /// True only if all its keys are below this one, as they are for the new keys of a serial
+    /// column. That needs no search.
+    #[inline]
+    pub(crate) fn ends_before(&self, key: &[u8]) -> bool {
+        let last =
+            self.root.children.last().and_then(|branch| branch.children.last()).map(|leaf| &**leaf);
+        last.is_some_and(|Leaf { versions, .. }| {
+            versions.len().checked_sub(1).is_some_and(|last| versions.is_below(last, key))
+        })
+    }
+
     #[inline]
     fn find(&self, seek: Seek<'_>) -> Option<(usize, usize)> {
         let branch = self.root.find(seek);

@@ -99,6 +99,8 @@ fn overlapping(run: &[Slice], keys: KeySpan<'_>) -> Range<usize> {
 }
 
 fn slice_with<'a>(run: &'a [Slice], key: &[u8]) -> Option<&'a Slice> {
+    // The new keys of a serial column lie behind all slices.
+    run.last().filter(|last| *key < *last.hi)?;
     run.get(run.partition_point(|slice| *slice.hi <= *key)).filter(|slice| *slice.lo <= *key)
 }
 

@@ -213,7 +213,13 @@ impl CopyReader {
             }
         }
         let line = &self.buffer[from..to];
-        Ok(CopyRow { line, unescaped: &self.unescaped, spans: &self.spans, last_line: self.lines })
+        Ok(CopyRow {
+            line,
+            text: None,
+            unescaped: &self.unescaped,
+            spans: &self.spans,
+            last_line: self.lines,
+        })
     }
 
     /// The rest of the data as the last row, if there is any.

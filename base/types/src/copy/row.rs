@@ -20,6 +20,8 @@ pub(super) enum Span {
 #[derive(Clone, Copy, Debug)]
 pub struct CopyRow<'a> {
     pub(super) line: &'a [u8],
+    /// The same bytes, if they are known to be a text.
+    pub(super) text: Option<&'a str>,
     pub(super) unescaped: &'a [u8],
     pub(super) spans: &'a [Span],
     pub(super) last_line: u64,
@@ -51,10 +53,21 @@ impl StoredRows {
 
     /// The rows in their order.
     pub fn iter(&self) -> impl Iterator<Item = CopyRow<'_>> {
-        self.ends.iter().scan([0; 3], |start, (end, last_line)| {
+        self.rows(None)
+    }
+
+    /// The same for a reader of their texts. It checks the encoding of all rows at once, which is
+    /// much faster than that of each field.
+    pub fn iter_texts(&self) -> impl Iterator<Item = CopyRow<'_>> {
+        self.rows(read_text(&self.lines).ok())
+    }
+
+    fn rows<'a>(&'a self, text: Option<&'a str>) -> impl Iterator<Item = CopyRow<'a>> {
+        self.ends.iter().scan([0; 3], move |start, (end, last_line)| {
             let start = std::mem::replace(start, *end);
             Some(CopyRow {
                 line: &self.lines[start[0]..end[0]],
+                text: text.and_then(|text| text.get(start[0]..end[0])),
                 unescaped: &self.unescaped[start[1]..end[1]],
                 spans: &self.spans[start[2]..end[2]],
                 last_line: *last_line,
@@ -93,6 +106,11 @@ impl<'a> CopyRow<'a> {
     /// A field as text; 22021 when it is none.
     #[inline]
     pub fn text(&self, field: usize) -> Result<Option<&'a str>, ValueError> {
+        if let Some(Span::Plain(from, to)) = self.spans.get(field)
+            && let Some(text) = self.text.and_then(|text| text.get(*from..*to))
+        {
+            return Ok(Some(text));
+        }
         self.bytes(field).map(read_text).transpose()
     }
 
@@ -116,4 +134,26 @@ impl<'a> CopyRow<'a> {
 /// 22P04.
 pub(super) fn bad(message: impl Into<String>) -> ValueError {
     ValueError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether the first field of each line is a text, if a field ends after so many bytes.
+    fn are_texts(lines: &[(&[u8], usize)]) -> Vec<bool> {
+        let mut rows = StoredRows::default();
+        for (line, end) in lines {
+            let spans = &[Span::Plain(0, *end)];
+            rows.push(&CopyRow { line, text: None, unescaped: &[], spans, last_line: 1 });
+        }
+        rows.iter_texts().map(|row| row.text(0).is_ok()).collect()
+    }
+
+    #[test]
+    fn a_character_that_neighbours_complete_is_still_refused() {
+        assert_eq!(are_texts(&[(b"\xc3\xa9", 2), (b"\xc3\xa9", 1)]), [true, false]);
+        assert_eq!(are_texts(&[(b"a\xc3", 2), (b"\xa9b", 2), (b"c", 1)]), [false, false, true]);
+        assert_eq!(are_texts(&[(b"a\0", 2), (b"b", 1)]), [false, true]);
+    }
 }

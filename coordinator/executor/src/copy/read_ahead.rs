@@ -85,7 +85,7 @@ impl FieldParser {
         let has_names: Vec<_> = self.types.iter().map(|ty| object_names::are_in(*ty)).collect();
         piece.values.reserve(piece.lines.len() * self.types.len());
         let mut bytes = 0;
-        for row in piece.rows.iter() {
+        for row in piece.rows.iter_texts() {
             for (field, has_names) in has_names.iter().enumerate() {
                 interrupt::tick();
                 let value = (!has_names).then(|| self.value(&row, field, settings));

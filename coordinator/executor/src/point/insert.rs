@@ -30,7 +30,7 @@ use crate::prepared::Prepared;
 use crate::result::StatementResult;
 use crate::session::SessionState;
 use crate::volatility::is_immutable;
-use crate::write::insert::RowIds;
+use crate::write::insert::KeyMaker;
 use crate::write::returning::Returning;
 
 /// The function that asks a sequence.
@@ -156,7 +156,7 @@ impl PointInsert {
         self.target.check(&visible, &[], format, session.check_options(&self.target).as_ref())?;
         let returned =
             self.returning.as_ref().map(|r| r.row(&visible, &[], parameters)).transpose()?;
-        let (key, stored) = RowIds::default().stored(session, &self.target, visible).await?;
+        let (key, stored) = KeyMaker::default().stored(session, &self.target, visible).await?;
         let mut committed = None;
         if session.statement.may_commit {
             committed = Box::pin(self.commit(session, prepared, (&key, &stored))).await?;

@@ -9,6 +9,7 @@ use common::error::Report;
 use common::ids::Oid;
 use common::types::SqlType;
 use compiler::bound::{BoundInsert, RowCheckKind};
+use schema::arena::Arena;
 use schema::target_table::TargetTable;
 use schema::target_tree::{Member, TargetTree};
 use txn::transaction::WriteInFlight;
@@ -37,11 +38,15 @@ const EARLY_CHECKS_FROM: u64 = 20_000;
 /// Row ids are taken this many at a time.
 const ROW_IDS_AT_ONCE: u32 = 4_096;
 
-/// Numbers for the rows of tables without a primary key.
+/// Makes the keys of a statement's new rows.
 #[derive(Default)]
-pub(crate) struct RowIds(std::ops::Range<u64>);
+pub(crate) struct KeyMaker {
+    /// Numbers for the rows of tables without a primary key.
+    ids: std::ops::Range<u64>,
+    keys: Arena,
+}
 
-impl RowIds {
+impl KeyMaker {
     /// The stored form and key of a visible row, with its row id where the table has one.
     pub(crate) async fn stored(
         &mut self,
@@ -54,17 +59,17 @@ impl RowIds {
             None => None,
         };
         let stored = target.stored(visible, row_id);
-        let key = target.key(&stored)?;
+        let key = target.key_in(&mut self.keys, &stored)?;
         Ok((key, stored))
     }
 
     async fn next(&mut self, session: &SessionState) -> Result<i64, Report> {
-        if self.0.is_empty() {
+        if self.ids.is_empty() {
             // A statement of one row takes one; one that goes on takes many.
-            let count = if self.0.start == 0 { 1 } else { ROW_IDS_AT_ONCE };
-            self.0 = session.coordinator.take_ids(count).await?;
+            let count = if self.ids.start == 0 { 1 } else { ROW_IDS_AT_ONCE };
+            self.ids = session.coordinator.take_ids(count).await?;
         }
-        let id = self.0.next().ok_or_else(|| Report::internal("no row id was given"))?;
+        let id = self.ids.next().ok_or_else(|| Report::internal("no row id was given"))?;
         i64::try_from(id).map_err(|_| Report::internal("row ids are used up"))
     }
 }
@@ -108,7 +113,7 @@ pub(crate) async fn add_row(
     session: &mut SessionState,
     targets: &TargetTree,
     (checks, kind): (&RowChecks<'_>, &RowCheckKind),
-    row_ids: &mut RowIds,
+    key_maker: &mut KeyMaker,
     named: Vec<Datum>,
     unsent: &Unsent,
 ) -> Result<Option<Added>, Report> {
@@ -120,7 +125,7 @@ pub(crate) async fn add_row(
     };
     checks.complete(session, member, kind, &mut visible).await?;
     checks.check_views(session, member, &visible).await?;
-    let (key, stored) = row_ids.stored(session, target, visible).await?;
+    let (key, stored) = key_maker.stored(session, target, visible).await?;
     add_insert(session, target, &key, &stored, unsent).await?;
     let is_all_visible = stored.len() == target.visible.len();
     let row = member.shown(if is_all_visible { stored } else { target.visible_of(&stored) });
@@ -155,7 +160,7 @@ pub(crate) struct RowWriter {
     pub runs_code: bool,
     /// What was sent last, while the next rows are made.
     in_flight: Option<WriteInFlight>,
-    row_ids: RowIds,
+    key_maker: KeyMaker,
     /// Rows taken.
     pub count: u64,
 }
@@ -173,7 +178,7 @@ impl RowWriter {
             runs_code: targets.members().iter().any(runs_code),
             targets,
             in_flight: None,
-            row_ids: RowIds::default(),
+            key_maker: KeyMaker::default(),
             count: 0,
         }
     }
@@ -189,7 +194,7 @@ impl RowWriter {
             session,
             &self.targets,
             (checks, &RowCheckKind::Inserted),
-            &mut self.row_ids,
+            &mut self.key_maker,
             visible,
             &self.unsent,
         )

@@ -18,7 +18,7 @@ use crate::session::SessionState;
 use crate::write::found_rows::{
     AssignedKeys, FoundRows, HeldRow, RowToChange, SpooledRows, selected,
 };
-use crate::write::insert::{RowIds, add_row};
+use crate::write::insert::{KeyMaker, add_row};
 use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
 use crate::write::touched::Touched;
@@ -37,7 +37,7 @@ struct Merge<'a> {
     keys: AssignedKeys<'a>,
     checks: RowChecks<'a>,
     returned: Returned<'a>,
-    row_ids: RowIds,
+    key_maker: KeyMaker,
     /// Whether user-defined code can observe the order of the rows. Otherwise the new rows come
     /// last, when the keys that the statement frees are free.
     keeps_order: bool,
@@ -80,7 +80,7 @@ pub(crate) async fn carry_out(
         keys: AssignedKeys::new(targets, &visible, &bound.assigned),
         checks: RowChecks::new(session, &visible, &bound.checks, given)?,
         returned: Returned::new(returning.as_ref(), given),
-        row_ids: RowIds::default(),
+        key_maker: KeyMaker::default(),
         keeps_order: prepared.bound.calls_routines
             || targets.members().iter().any(|member| !member.target.table.triggers.is_empty()),
     };
@@ -165,7 +165,7 @@ impl Merge<'_> {
                     (row.split_off(width), (&self.checks, &RowCheckKind::Inserted));
                 inserted += 1;
                 let added =
-                    add_row(session, targets, checks, &mut self.row_ids, row, unsent).await?;
+                    add_row(session, targets, checks, &mut self.key_maker, row, unsent).await?;
                 (added.map(|added| (added.table, [None, Some(added.row)])), given)
             } else if due.next().is_some() {
                 let Some(mut row) = locked.next_row()? else { continue };

@@ -29,7 +29,7 @@ use crate::result::stream::batch_rows;
 use crate::result::{RowsTag, StatementResult};
 use crate::session::SessionState;
 use crate::triggers;
-use crate::write::insert::{RowIds, add_row, finished};
+use crate::write::insert::{KeyMaker, add_row, finished};
 use crate::write::on_conflict::Upsert;
 use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
@@ -208,10 +208,10 @@ async fn insert(
         return returned.finish(session).await;
     }
     let mut source = given.source(session, &insert.source, None, false).await?;
-    let (mut row_ids, checks) = (RowIds::default(), (&checks, &RowCheckKind::Inserted));
+    let (mut key_maker, checks) = (KeyMaker::default(), (&checks, &RowCheckKind::Inserted));
     while let Some(part) = source.next(session).await? {
         for row in part.into_rows(&types)? {
-            let added = add_row(session, &targets, checks, &mut row_ids, row, unsent).await?;
+            let added = add_row(session, &targets, checks, &mut key_maker, row, unsent).await?;
             if let Some(added) = added {
                 returned.add(session, added.versions(), &added.given(&targets)).await?;
             }

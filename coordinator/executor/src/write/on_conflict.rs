@@ -43,7 +43,7 @@ use crate::session::SessionState;
 use crate::triggers::Event;
 use crate::triggers::before_row::{fires_before, insert_row, update_row};
 use crate::write::found_rows::HeldRow;
-use crate::write::insert::{Added, RowIds, add_insert};
+use crate::write::insert::{Added, KeyMaker, add_insert};
 use crate::write::returning::Returned;
 use crate::write::row_checks::RowChecks;
 use crate::write::touched::Touched;
@@ -160,7 +160,7 @@ struct Proposed<'a> {
     deciding: Option<Vec<UniqueKey<'a>>>,
     /// The visible rows whose turn has not come.
     rows: VecDeque<Vec<Datum>>,
-    row_ids: RowIds,
+    key_maker: KeyMaker,
     /// What was found under the locked keys.
     locked: HashMap<Bytes, Option<FoundRow>>,
     /// The keys among them that have been given a row since.
@@ -194,7 +194,7 @@ impl<'a> Proposed<'a> {
         if let (Some(keys), Some(deferrable)) = (&mut deciding, deferrable) {
             keys.retain(|key| key.is_older_than(deferrable));
         }
-        let (row_ids, locked, inserted) = Default::default();
+        let (key_maker, locked, inserted) = Default::default();
         let assigned: Vec<usize> = match &upsert.on_conflict.action {
             ConflictAction::Update { assignments, .. } => {
                 assignments.iter().map(|(at, _)| *at).collect()
@@ -211,7 +211,7 @@ impl<'a> Proposed<'a> {
             mode,
             deciding,
             rows,
-            row_ids,
+            key_maker,
             locked,
             inserted,
         })
@@ -273,7 +273,7 @@ impl<'a> Proposed<'a> {
             return Ok(None);
         };
         self.upsert.checks.complete(session, member, &RowCheckKind::Inserted, &mut row).await?;
-        let (key, stored) = self.row_ids.stored(session, &member.target, row).await?;
+        let (key, stored) = self.key_maker.stored(session, &member.target, row).await?;
         if let Some(deciding) = &self.deciding {
             let row = (key, stored.as_slice());
             let added = self.try_one(session, deciding, row, unsent, touched).await?;

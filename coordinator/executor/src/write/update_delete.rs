@@ -30,7 +30,7 @@ use crate::session::SessionState;
 use crate::triggers::after_row::test_conditions;
 use crate::triggers::before_row::{delete_row, update_row};
 use crate::write::found_rows::{AssignedKeys, FoundRows, HeldRow, RowToChange};
-use crate::write::insert::{Added, RowIds, add_row, finished};
+use crate::write::insert::{Added, KeyMaker, add_row, finished};
 use crate::write::on_conflict::note_new_key;
 use crate::write::returning::{Outcome, Returned, Returning};
 use crate::write::row_checks::RowChecks;
@@ -259,8 +259,8 @@ pub(crate) async fn write_changed(
     let mut has_event = false;
     unsent.with_last_event(|event| has_event = is_removal(event));
     let checks = (checks, &RowCheckKind::Updated);
-    let mut row_ids = RowIds::default();
-    let added = add_row(session, targets, checks, &mut row_ids, member.shown(new), unsent);
+    let mut key_maker = KeyMaker::default();
+    let added = add_row(session, targets, checks, &mut key_maker, member.shown(new), unsent);
     let added = Box::pin(added).await?;
     // The other partition's triggers may change the row, or leave it deleted.
     if let Some(added) = added.as_ref().filter(|_| has_event) {

@@ -85,7 +85,8 @@ impl RowWatch {
         }
         for write in &part.writes {
             let before = noted.rows.len();
-            noted.rows.entry((part.relation, write.key.clone())).or_insert(stage);
+            // The original would keep the other keys of its allocation.
+            noted.rows.entry((part.relation, Bytes::copy_from_slice(&write.key))).or_insert(stage);
             noted.bytes += (noted.rows.len() - before) * (ROW_BYTES + write.key.len());
         }
     }

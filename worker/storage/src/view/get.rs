@@ -118,6 +118,9 @@ fn in_leaf<'a>(
 }
 
 fn in_tree(tree: &Tree, key: &[u8], reader: &mut Reader<'_>) -> Option<Found> {
+    if tree.ends_before(key) {
+        return None;
+    }
     let mut position = Position { key, at: reader.from };
     loop {
         let leaf = tree.leaf(Seek::At(position))?;
