@@ -99,6 +99,24 @@ fn status_counts_the_partitions_of_all_databases() {
 }
 
 #[test]
+fn merges_of_table_files_are_counted() {
+    let (folder, port) = (directory(), client_port());
+    let partita = Partita::start_with(folder.path(), &["--http", &port.to_string()], &[]).unwrap();
+    let mut client = Client::connect(partita.address()).unwrap();
+    run(&mut client, "CREATE TABLE t (id int PRIMARY KEY)");
+    assert_eq!(metric(port, "partita_merged_bytes_total"), 0.0);
+    for first in 0..4 {
+        run(&mut client, &format!("INSERT INTO t SELECT generate_series({first}, 999, 4)"));
+        run(&mut client, "CHECKPOINT");
+    }
+    let has_ended = || {
+        metric(port, "partita_merged_bytes_total") > 0.0
+            && metric(port, "partita_pending_merges") == 0.0
+    };
+    wait::until(SOON, || has_ended().then_some(())).unwrap();
+}
+
+#[test]
 fn three_nodes_show_their_work_and_their_troubles() {
     let (folder, ports) = (directory(), [(); 3].map(|()| client_port()));
     let mut nodes = Nodes::new(folder.path());

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
@@ -27,6 +28,8 @@ pub struct Metrics {
     pub log_bytes: Counter,
     pub log_syncs: Histogram,
     pub checkpoints: Histogram,
+    pub pending_merges: Gauge,
+    pub merged_bytes: Counter,
     pub raft_terms: Counter,
     pub raft_commits: Histogram,
     pub moved_bytes: Counter,
@@ -46,6 +49,8 @@ pub static METRICS: LazyLock<Metrics> = LazyLock::new(|| Metrics {
     log_bytes: Counter::default(),
     log_syncs: Histogram::new(exponential_buckets(0.000_125, 2.0, 16)),
     checkpoints: Histogram::new(exponential_buckets(0.015_625, 2.0, 14)),
+    pending_merges: Gauge::default(),
+    merged_bytes: Counter::default(),
     raft_terms: Counter::default(),
     raft_commits: Histogram::new(exponential_buckets(0.000_125, 2.0, 16)),
     moved_bytes: Counter::default(),
@@ -79,6 +84,7 @@ impl Metrics {
             ("plan_fallbacks", "Statements planned again without lookups", &self.plan_fallbacks),
             ("prefetched_rounds", "Always 0; kept for compatibility", &self.prefetched_rounds),
             ("log_bytes", "Bytes appended to the logs", &self.log_bytes),
+            ("merged_bytes", "Bytes that merges of table files have written", &self.merged_bytes),
             ("raft_terms", "Terms that this node has begun as a leader", &self.raft_terms),
             (
                 "moved_bytes",
@@ -99,6 +105,11 @@ impl Metrics {
             "conflicts",
             "Serialization failures, deadlocks and refused locks sent to clients",
             self.conflicts.clone(),
+        );
+        registry.register(
+            "pending_merges",
+            "Tables and indexes that wait for a merge or have one, counted in each base",
+            self.pending_merges.clone(),
         );
         registry.register("log_sync_seconds", "Syncs of the logs", self.log_syncs.clone());
         registry.register(

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use common::error::SqlError;
 use common::ids::{LogPosition, ShardId, Timestamp};
 use table_files::{Chores, File, KeySpan, Merge, MergePolicy, Retention, Rewrite, Runs};
+use telemetry::metrics::METRICS;
 
 use super::Shared;
 use super::merges::{Place, Turn};
@@ -190,6 +191,7 @@ impl Shared {
         })?;
         let mut new = Vec::new();
         let files = writer.finish(room, &mut new)?;
+        METRICS.merged_bytes.inc_by(files.iter().map(|file| file.bytes()).sum());
         Ok(Some(Job { place, input_bytes, kind, from, oldest, rewrite, files, new }))
     }
 

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use common::ids::{RelationId, ShardId};
 use parking_lot::{Condvar, Mutex};
+use telemetry::metrics::METRICS;
 
 use super::Shared;
 use super::merge_job::{Claim, Job, Outcome};
@@ -78,6 +79,8 @@ pub(crate) struct Merges {
     changed: Condvar,
     /// The most fresh runs of any claimed relation.
     debt: AtomicUsize,
+    /// Its part of the process's metric of pending merges.
+    reported: AtomicI64,
     /// Is held by a merge on a disk that is nearly full, where two would take each other's room.
     alone: Mutex<()>,
 }
@@ -122,7 +125,19 @@ impl Merges {
 
     fn note_debt(&self, queue: &Queue) {
         self.debt.store(queue.claimed.values().copied().max().unwrap_or(0), Ordering::Relaxed);
+        self.report(queue.claimed.len());
         self.changed.notify_all();
+    }
+
+    fn report(&self, pending: usize) {
+        let before = self.reported.swap(pending as i64, Ordering::Relaxed);
+        METRICS.pending_merges.inc_by(pending as i64 - before);
+    }
+}
+
+impl Drop for Merges {
+    fn drop(&mut self) {
+        self.report(0);
     }
 }
 
