@@ -51,6 +51,7 @@ PARTS = [
     volume.VOLUME,
     volume.UUID_KEY,
     volume.REPLICATED_LOAD,
+    volume.LONG_UPDATES,
     large.TENFOLD,
     steady.AGED_QUEUE,
     steady.ENDURANCE,

@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from harness import partita
+from harness import cgroup, partita
 from harness.cgroup import Entrance
 from harness.comparison import Comparison
 from harness.measure import Measure
@@ -45,6 +45,7 @@ REBUILDING = "rebuilding a node under writes"
 # The writes go on for longer than the rebuild.
 REBUILD_SECONDS, INSERTS_PER_SECOND = 20, 500
 GROWING = "growing from three nodes to six"
+STEADY = "random UPDATEs by key"
 # The cluster looks at the sizes of its tables more often than this.
 SPLIT_PAUSE_SECONDS = 5
 LOG_FOLDERS = {"log", "journal", "pg_wal"}
@@ -118,6 +119,23 @@ def compare_by_uuid(bench: Bench) -> None:
             bench.measure(comparison, *scans(entrances, rows))
         compare_disks(bench, DISK, servers)
         bench.compare(f"{CLIENTS} clients.", servers, reads(BY_UUID, rows))
+
+
+def measure_updates(bench: Bench) -> None:
+    """Each round is one row of the table, so a trend shows."""
+    rows, megabytes, copy, caption = set_up(bench)
+    clients = Load(f"\\set id random(1, {rows})\n{events.UPDATE}", CLIENTS)
+    with (
+        cgroup.limited("partita", megabytes) as entrance,
+        cgroup.started(entrance, partita.start(bench.binary)) as server,
+    ):
+        server.sql(f"{events.TABLE}; {events.INDEXES}")
+        load([server], partial(Server.sql, script=copy), await_splits)
+        with bench.table(caption, "seconds", "1/s", "memory (MB)", "disk (MB)") as table:
+            for number in range(1, bench.rounds + 1):
+                rate = clients.run(server, bench.seconds).rate
+                sizes = server.resident_megabytes(), server.disk_megabytes(without=LOG_FOLDERS)
+                table.add(f"{number * bench.seconds:.0f}", rate, *sizes)
 
 
 def measure_nodes(bench: Bench) -> None:
@@ -290,4 +308,13 @@ REPLICATED_LOAD = Part(
     Kind.ALONE,
     [AMPLIFICATION, REBUILDING, GROWING],
     measure_nodes,
+)
+LONG_UPDATES = Part(
+    "long-updates",
+    "rate, memory and disk use in an hour of updates to that table (needs a memory cgroup)",
+    Kind.ALONE,
+    [STEADY],
+    measure_updates,
+    rounds=12,
+    seconds=300,
 )

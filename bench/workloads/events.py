@@ -15,6 +15,8 @@ VALUE_BYTES = 170
 INDEXES = "CREATE INDEX ON events (token); CREATE INDEX ON events (account, created);"
 GROUP_BY = "SELECT kind, count(*), sum(amount) FROM events GROUP BY kind"
 BY_KEY = "SELECT account, amount, url FROM events WHERE id = :id;"
+# It moves an entry of the index on the account.
+UPDATE = "UPDATE events SET account = (account + 1) % 50000, amount = amount + 1 WHERE id = :id;"
 # pgbench draws only numbers, so each UUID is a hash of its row's key.
 BY_UUID = "SELECT account, amount, url FROM events WHERE token = md5(:id::text)::uuid;"
 
