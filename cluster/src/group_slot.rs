@@ -76,7 +76,12 @@ impl GroupSlot {
                 pause = (MOVE_PAUSE_MAX / 4).min(2 * pause);
             }
         });
-        let is_wanted = is_wanted.await.is_some();
+        let scrubbed = self.context.store.scrubber.run(|| Some(Arc::clone(&engine)));
+        let is_wanted = tokio::select! {
+            biased;
+            is_wanted = is_wanted => is_wanted.is_some(),
+            never = scrubbed => never,
+        };
         self.leader_slot.close();
         if !is_wanted {
             worker.shut_down().await;
@@ -100,6 +105,11 @@ impl GroupSlot {
         let memory_bytes = self.context.memory_share();
         let options = Options { stored, engine, peer: peer.clone(), memory_bytes };
         self.replica.run(store, transport, options, self, stop).await
+    }
+
+    /// What is damaged in its copy, until that is rebuilt.
+    pub(crate) fn damage(&self) -> Option<String> {
+        self.replica.damage().or_else(|| self.leader_slot.current().ok()?.service.damage())
     }
 
     /// Whether a node that is leaving has nothing to hand over here.

@@ -210,6 +210,11 @@ impl Worker {
         self.core.id
     }
 
+    /// The storage that it serves.
+    pub fn engine(&self) -> Arc<Engine> {
+        Arc::clone(&self.core.engine)
+    }
+
     /// Whether a worker that [follows](Self::follow) can answer a read at a closed timestamp that
     /// was planned on that version: no partition may have come or gone since either.
     pub fn can_follow(&self, at: Timestamp, version: CatalogVersion) -> bool {
@@ -288,6 +293,10 @@ impl Worker {
 impl WorkerApi for Worker {
     fn commit_progress(&self) -> Option<CommitProgress> {
         Some(self.core.pipeline.progress())
+    }
+
+    fn damage(&self) -> Option<String> {
+        self.core.engine.damage().map(str::to_owned)
     }
 
     fn get(&self, request: GetRequest) -> Answering<'_, Vec<Option<FoundRow>>> {

@@ -19,7 +19,7 @@
 //! | `machine` | applying entries to the engine |
 //! | `network`, `notices`, `thrift`, `pipelining`, `snapshots` | messages to other replicas; sparing them; overlapping them; sending and receiving snapshots |
 //! | `wire` | the messages whose form is ours, so that it stays the same when `openraft` changes |
-//! | [`rebuild`] | replacing a damaged engine by a snapshot of another copy |
+//! | [`scrub`], [`rebuild`] | finding damage; replacing a damaged engine by a snapshot of another copy |
 //! | [`recovery`] | making a replica the only member of its group, offline |
 //! | `raft`, `clock` | the types, the runtime and the clock that `openraft` is given |
 //!
@@ -47,6 +47,7 @@ pub mod rebuild;
 pub mod recovery;
 pub mod replica;
 mod retention;
+pub mod scrub;
 mod snapshots;
 pub mod store;
 mod thrift;

@@ -196,8 +196,9 @@ impl Replica {
                 self.machine.store.journal().fail(error);
             }
         };
+        let scrubbed = self.machine.store.scrubber.run(|| self.engine());
         let work =
-            futures::future::join4(self.keep_a_leader(), tended, self.scrub(), self.watch_room());
+            futures::future::join4(self.keep_a_leader(), tended, scrubbed, self.watch_room());
         self.stop.run_until_cancelled(Box::pin(work)).await;
     }
 

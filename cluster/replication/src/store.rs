@@ -26,6 +26,7 @@ use crate::journal::{Journal, put};
 use crate::log_store::{self, Entries, LogStore};
 pub use crate::raft::ReplicaKey;
 use crate::raft::blocking;
+use crate::scrub::Scrubber;
 use crate::watched_disk::{Activity, Watched};
 
 /// The directories in a data directory.
@@ -70,8 +71,7 @@ pub struct Store {
     logs: Mutex<BTreeMap<ReplicaKey, LogStore>>,
     /// Held while a snapshot is sent, so that they go one at a time.
     pub(crate) sending: Arc<tokio::sync::Mutex<()>>,
-    /// Held while a copy is scrubbed, likewise.
-    pub(crate) scrubbing: tokio::sync::Mutex<()>,
+    pub scrubber: Scrubber,
     /// Of the open engines, by their directories.
     activities: Mutex<BTreeMap<PathBuf, Weak<Activity>>>,
     isolation: Mutex<Isolation>,
@@ -103,7 +103,7 @@ impl Store {
             journal,
             logs: Mutex::default(),
             sending: Arc::default(),
-            scrubbing: tokio::sync::Mutex::default(),
+            scrubber: Scrubber::default(),
             activities: Mutex::default(),
             isolation: Mutex::default(),
         };

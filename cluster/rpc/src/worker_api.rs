@@ -622,6 +622,11 @@ pub trait WorkerApi: Send + Sync {
         None
     }
 
+    /// What is damaged in its files, if that is known without a message.
+    fn damage(&self) -> Option<String> {
+        None
+    }
+
     /// Reads rows by key; one answer for each key, in order.
     fn get(&self, request: GetRequest) -> Answering<'_, Vec<Option<FoundRow>>>;
     /// A short scan.

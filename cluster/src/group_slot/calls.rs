@@ -65,6 +65,10 @@ impl Serving {
         Self { worker, busy: Arc::default(), is_draining: watch::Sender::new(false) }
     }
 
+    pub(super) fn damage(&self) -> Option<String> {
+        self.worker.damage()
+    }
+
     /// See [`crate::steering::Drain`].
     pub(super) async fn drain(&self, limit: Duration) -> bool {
         self.is_draining.send_replace(true);

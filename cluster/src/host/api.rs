@@ -152,8 +152,9 @@ impl HostApi for Host {
                 self.status(worker, slot.key, slot.leader_slot.is_serving(), &slot.replica)
             });
             Ok(catalog
-                .chain(groups.values().map(|slot| {
-                    self.status(worker, slot.key, slot.leader_slot.is_serving(), &slot.replica)
+                .chain(groups.values().map(|slot| ReplicaStatus {
+                    damage: slot.damage(),
+                    ..self.status(worker, slot.key, slot.leader_slot.is_serving(), &slot.replica)
                 }))
                 .collect())
         })

@@ -455,7 +455,7 @@ fn of_group(survey: &Survey, group: &Group) -> Vec<Problem> {
         return problems;
     };
     if is_written_directly(group, leader) {
-        problems.retain(|problem| problem.kind == Kind::Disk);
+        problems.retain(|problem| matches!(problem.kind, Kind::Disk | Kind::DamagedCopy));
         problems.push(whole(
             Kind::WaitingForTransactions,
             "is replicated as soon as its open transactions have ended",

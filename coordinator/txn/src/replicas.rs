@@ -9,6 +9,7 @@ use catalog::objects::{Group, Worker, WorkerState};
 use catalog::state::CatalogState;
 use common::ids::{GroupId, WorkerId};
 use futures::future::join_all;
+use rpc::directory::WorkerDirectory;
 use rpc::host_api::{MemberStatus, Replica, ReplicaStatus};
 
 use crate::coordinator::Coordinator;
@@ -79,7 +80,8 @@ impl Coordinator {
         };
         match host {
             Some(host) => tokio::time::timeout(limit, host.replicas(worker.id)).await.ok()?.ok(),
-            None => (worker.state == WorkerState::Up).then(|| single_copies(state, worker.id)),
+            None => (worker.state == WorkerState::Up)
+                .then(|| single_copies(state, &*self.directory, worker.id)),
         }
     }
 
@@ -97,7 +99,11 @@ impl Coordinator {
 
 /// The replicas of a worker that is up and has no host to ask, as under `partita start`: each is
 /// its group's only copy.
-fn single_copies(state: &CatalogState, worker: WorkerId) -> Vec<ReplicaStatus> {
+fn single_copies(
+    state: &CatalogState,
+    directory: &dyn WorkerDirectory,
+    worker: WorkerId,
+) -> Vec<ReplicaStatus> {
     let status = |group: &Arc<Group>| {
         let replica = group.replica_on(worker)?;
         let members =
@@ -107,7 +113,7 @@ fn single_copies(state: &CatalogState, worker: WorkerId) -> Vec<ReplicaStatus> {
             replica: replica.id,
             is_leader: true,
             has_data: true,
-            damage: None,
+            damage: directory.leader(group.id).ok().and_then(|leader| leader.damage()),
             obstacle: None,
             closed: None,
             members,

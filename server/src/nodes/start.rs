@@ -7,6 +7,7 @@ use catalog::client::CatalogCache;
 use catalog::objects::ClusterSettings;
 use catalog::service::CatalogService;
 use coordinator::dispatcher::Dispatcher;
+use replication::scrub::Scrubber;
 use rpc::catalog_api::CatalogApi;
 use rpc::directory::{LocalDirectory, WorkerDirectory};
 use rpc::worker_api::WorkerApi;
@@ -80,11 +81,10 @@ pub(crate) async fn run(
         host: None,
         coordinator,
     };
-    let rebalancing = stop.child_token();
-    common::tasks::spawn(
-        "rebalance",
-        catalog::rebalance::run(Arc::clone(&service), directory, rebalancing.clone()),
-    );
+    let upkeep = stop.child_token();
+    let rebalancing = catalog::rebalance::run(Arc::clone(&service), directory, upkeep.clone());
+    common::tasks::spawn("rebalance", rebalancing);
+    workers.scrub(&upkeep);
     let psql = listeners::psql(clients.address());
     let serving = clients.serve(dispatcher, stop.clone()).await?;
     http.say_ready(&format!("partita is ready: {psql}"), parts);
@@ -94,7 +94,7 @@ pub(crate) async fn run(
         nodes::served(&stop, "the coordinator", serving),
     )
     .await;
-    rebalancing.cancel();
+    upkeep.cancel();
     workers.shut_down().await;
     service.shut_down();
     served
@@ -151,6 +151,16 @@ impl Workers {
             if versions.changed().await.is_err() {
                 break;
             }
+        }
+    }
+
+    /// Has their files scrubbed until `stop`.
+    fn scrub(&self, stop: &CancellationToken) {
+        let scrubber = Arc::new(Scrubber::default());
+        for engine in self.0.iter().map(|worker| worker.engine()) {
+            let scrubber = Arc::clone(&scrubber);
+            let scrubbed = async move { scrubber.run(|| Some(Arc::clone(&engine))).await };
+            common::tasks::spawn("scrub", stop.clone().run_until_cancelled_owned(scrubbed));
         }
     }
 

@@ -5,7 +5,9 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use tempfile::TempDir;
-use tests::nodes::Nodes;
+use tests::client::Client;
+use tests::nodes::{Nodes, Role};
+use tests::partita::Partita;
 use tests::wait;
 
 use super::{SOON, await_rows, cluster, define, directory, extend_items, refusal, run};
@@ -19,16 +21,19 @@ const EXPECTED: &str = "3000|2400000";
 /// Three stopped nodes, whose rows are all in the bases.
 fn stopped(directory: &TempDir) -> Nodes {
     let mut nodes = cluster(directory, 3);
-    let notes = format!(
+    define(&nodes, &notes());
+    extend_items(&mut nodes.client(0), 101);
+    (0..3).for_each(|node| nodes.stop(node));
+    nodes
+}
+
+fn notes() -> String {
+    format!(
         "CREATE TABLE notes (k int, id int, note bytea, PRIMARY KEY (k, id)) PARTITION BY HASH (k) \
          WITH (partitions = 3); INSERT INTO notes SELECT k, id, substr(CASE id WHEN 50 THEN \
          '{MARK}'::bytea ELSE '' END || decode(string_agg(md5(concat_ws(' ', k, id, j)), ''), 'hex'), 1, 800) \
          FROM generate_series(1, 30) k, generate_series(1, 100) id, generate_series(1, 50) j GROUP BY k, id"
-    );
-    define(&nodes, &notes);
-    extend_items(&mut nodes.client(0), 101);
-    (0..3).for_each(|node| nodes.stop(node));
-    nodes
+    )
 }
 
 fn entries(directory: PathBuf) -> Vec<PathBuf> {
@@ -44,8 +49,12 @@ fn copies(nodes: &Nodes, node: usize) -> Vec<PathBuf> {
 
 /// Changes a byte of each marked row. Returns the files.
 fn damage_pages(nodes: &Nodes, node: usize) -> Vec<PathBuf> {
+    damage_copies(copies(nodes, node))
+}
+
+fn damage_copies(copies: Vec<PathBuf>) -> Vec<PathBuf> {
     let mut damaged = Vec::new();
-    for path in copies(nodes, node).into_iter().flat_map(|copy| entries(copy.join("base"))) {
+    for path in copies.into_iter().flat_map(|copy| entries(copy.join("base"))) {
         let (bytes, file) =
             (fs::read(&path).unwrap(), fs::File::options().write(true).open(&path).unwrap());
         for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(MARK.as_bytes())) {
@@ -99,4 +108,32 @@ fn copies_that_do_not_open_are_rebuilt_without_a_majority() {
     }
     nodes.start_all(&[0, 1, 2]);
     await_repair(nodes, &damaged);
+}
+
+#[test]
+fn a_scrub_reports_the_damage_of_a_group_with_one_copy() {
+    let await_report = |client: &mut Client, log: &dyn Fn() -> String| {
+        let is_logged = || log().contains("a scrub could not read a table file").then_some(());
+        assert!(wait::until(SOON, is_logged).is_some(), "{}", log());
+        let problems = "SELECT kind FROM partita.health WHERE problem LIKE '%checksum mismatch%'";
+        assert_eq!(run(client, problems), "damaged_copy");
+        assert_eq!(refusal(client, SUM).code, "XX001");
+    };
+    let folder = directory();
+    let partita = Partita::start(folder.path(), 1).unwrap();
+    run(&mut Client::connect(partita.address()).unwrap(), &notes());
+    partita.stop();
+    damage_copies(vec![folder.path().join("data/worker-1")]);
+    let partita = Partita::start(folder.path(), 1).unwrap();
+    let log = || fs::read_to_string(folder.path().join("log")).unwrap();
+    await_report(&mut Client::connect(partita.address()).unwrap(), &log);
+
+    let folder = directory();
+    let mut nodes = Nodes::new(folder.path());
+    nodes.add(Role::Node, &[]);
+    run(&mut nodes.client(0), &notes());
+    nodes.stop(0);
+    damage_copies(vec![nodes.data(0).join("worker")]);
+    nodes.start(0);
+    await_report(&mut nodes.client(0), &|| nodes.log(0));
 }

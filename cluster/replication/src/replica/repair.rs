@@ -1,56 +1,18 @@
-//! Damage of a running replica: scrubbing finds it, and [`crate::rebuild`] repairs it.
+//! Damage of a running replica: [`crate::scrub`] finds it, and [`crate::rebuild`] repairs it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Report;
 
 use super::Replica;
-use crate::raft::{LogId, blocking};
+use crate::raft::LogId;
 use crate::rebuild::{Fetched, Outgoing};
-
-/// Before the first scrub after the start, and between scrubs.
-const SCRUB_DELAY: Duration = Duration::from_secs(2);
-const SCRUB_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
-/// A scrub reads so many bytes, and then pauses for so long: 8 MiB a second.
-const SCRUB_BYTES: usize = 512 << 10;
-const SCRUB_PAUSE: Duration = Duration::from_micros(62_500);
-/// A restart repeats at most so many steps of a scrub: 256 MiB.
-const SCRUB_STEPS_PER_SAVE: u64 = 512;
 
 impl Replica {
     /// The first damage that its engine has met.
     pub fn damage(&self) -> Option<String> {
         self.engine()?.damage().map(str::to_owned)
-    }
-
-    /// Reads all rows now and then. A follower reads few of its pages otherwise, and its damage
-    /// would come to light only when it is needed.
-    pub(super) async fn scrub(&self) {
-        tokio::time::sleep(SCRUB_DELAY).await;
-        loop {
-            let mut position = None;
-            for step in 1_u64.. {
-                let _turn = self.machine.store.scrubbing.lock().await;
-                let Some(engine) = self.engine() else { break };
-                let scrub = move || {
-                    let from = position.unwrap_or_else(|| engine.saved_scrub());
-                    let next = engine.scrub(from, SCRUB_BYTES)?;
-                    if next.is_none() || step.is_multiple_of(SCRUB_STEPS_PER_SAVE) {
-                        engine.save_scrub(next);
-                    }
-                    Ok::<_, storage::StorageError>(next)
-                };
-                // The engine remembers the damage that ends a scrub.
-                position = blocking(scrub).await.ok().flatten();
-                tokio::time::sleep(SCRUB_PAUSE).await;
-                if position.is_none() {
-                    break;
-                }
-            }
-            tokio::time::sleep(SCRUB_INTERVAL).await;
-        }
     }
 
     /// Fetches another engine from the node at an address, and goes on working meanwhile. After a

@@ -44,24 +44,21 @@ impl Engine {
         self.shared.bases.damage.get().map(String::as_str)
     }
 
-    /// Reads about so many bytes of the table files. Returns where to go on, if anywhere.
-    pub fn scrub(
-        &self,
-        mut from: ScrubPosition,
-        bytes: usize,
-    ) -> Result<Option<ScrubPosition>, StorageError> {
+    /// Reads about so many bytes of the table files. Returns where to go on, if anywhere. A file
+    /// that cannot be read is logged and [remembered](Self::damage), and the next one follows.
+    pub fn scrub(&self, mut from: ScrubPosition, bytes: usize) -> Option<ScrubPosition> {
         let mut budget = bytes as u64;
         while let Some(shard) = self.shared.shards.get(from.shard) {
             let base = shard.layers.load().base.clone();
             if let Some(base) = base {
-                from.next = verify_files(&base, from.next, &mut budget)?;
+                from.next = verify_files(&base, from.next, &mut budget);
             }
             if from.next.is_some() {
-                return Ok(Some(from));
+                return Some(from);
             }
             from.shard += 1;
         }
-        Ok(None)
+        None
     }
 
     /// Where the last scrub was interrupted; otherwise, or if that is unreadable, the beginning.
@@ -91,17 +88,25 @@ fn verify_files(
     base: &BaseView,
     from: Option<(RelationId, FileId, usize)>,
     budget: &mut u64,
-) -> Result<Option<(RelationId, FileId, usize)>, StorageError> {
+) -> Option<(RelationId, FileId, usize)> {
     let (first_relation, first_file, group) = from.unwrap_or((RelationId(0), FileId(0), 0));
     for (relation, runs) in base.relations.range(first_relation..) {
         let files = runs.slices(KeySpan::ALL).map(|slice| (slice.file.id().0, &slice.file));
         let first = if *relation == first_relation { first_file.0 } else { 0 };
         for (id, file) in files.filter(|(id, _)| *id >= first).collect::<BTreeMap<_, _>>() {
             let group = if id == first_file.0 { group } else { 0 };
-            if let Some(group) = file.verify_from(group, budget).map_err(base.error())? {
-                return Ok(Some((*relation, file.id(), group)));
+            if *budget == 0 {
+                return Some((*relation, file.id(), group));
+            }
+            match file.verify_from(group, budget).map_err(base.error()) {
+                Ok(Some(group)) => return Some((*relation, file.id(), group)),
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::error!(%error, %relation, "a scrub could not read a table file");
+                    *budget = budget.saturating_sub(file.bytes());
+                }
             }
         }
     }
-    Ok(None)
+    None
 }

@@ -196,28 +196,28 @@ fn a_scrub_in_small_steps_finds_damage_in_any_file_and_no_snapshot_passes_it_on(
     let changes = (0..10_000).map(|key| row(key, Some(below(1 << 30) as u64))).collect();
     engine.append(&[vec![(SHARD, shape())], write(1, changes)]).unwrap();
     engine.checkpoint().unwrap();
-    let scrub = || {
-        let (mut position, mut steps) = (Some(ScrubPosition::default()), 0);
-        while let Some(from) = position {
-            (position, steps) = (engine.scrub(from, 1_000)?, steps + 1);
-        }
-        Ok::<_, storage::StorageError>(steps)
+    let scrub = |engine: &Engine| {
+        let next = |from: &ScrubPosition| engine.scrub(*from, 1_000);
+        std::iter::successors(Some(ScrubPosition::default()), next).count()
     };
-    assert!(scrub().unwrap() > 4 && engine.damage().is_none());
+    let steps = scrub(&engine);
+    assert!(steps > 4 && engine.damage().is_none());
+    drop(engine);
     let files = std::fs::read_dir(dir.path().join("base")).unwrap().map(|it| it.unwrap().path());
     let files: Vec<_> = files.filter(|path| path.extension().unwrap() == "table").collect();
-    assert!(files.len() > 1);
+    let file_count = files.len();
+    assert!(file_count > 1);
     for path in files {
-        let whole = std::fs::read(&path).unwrap();
+        let (engine, whole) = (open(dir.path(), 16 << 10), std::fs::read(&path).unwrap());
         let mut damaged = whole.clone();
         damaged[below(whole.len())] ^= 1;
         std::fs::write(&path, damaged).unwrap();
-        assert!(scrub().unwrap_err().to_string().contains(path.to_str().unwrap()));
+        assert!(scrub(&engine) >= file_count, "the other files are read too");
+        assert!(engine.damage().unwrap().contains(path.to_str().unwrap()));
         let mut export = Export::begin(&engine).unwrap();
         assert!(std::iter::from_fn(|| export.next_chunk().transpose()).any(|chunk| chunk.is_err()));
         std::fs::write(&path, whole).unwrap();
     }
-    assert!(engine.damage().is_some());
 }
 
 #[test]
@@ -230,12 +230,12 @@ fn a_scrub_goes_on_after_a_restart() {
     engine.checkpoint().unwrap();
     settled_bytes(&engine, dir.path());
     let steps_left = |engine: &Engine| {
-        let next = |from: &ScrubPosition| engine.scrub(*from, 1_000).unwrap();
+        let next = |from: &ScrubPosition| engine.scrub(*from, 1_000);
         std::iter::successors(Some(engine.saved_scrub()), next).count()
     };
     let steps = steps_left(&engine);
     for done in 1..=steps {
-        engine.save_scrub(engine.scrub(engine.saved_scrub(), 1_000).unwrap());
+        engine.save_scrub(engine.scrub(engine.saved_scrub(), 1_000));
         drop(engine);
         engine = open(dir.path(), 16 << 10);
         assert_eq!(steps_left(&engine), if done < steps { steps - done } else { steps });
