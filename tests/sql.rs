@@ -4,6 +4,7 @@ mod column_scans;
 mod differential;
 mod interrupts;
 mod large_copy;
+mod large_scans;
 mod large_tables;
 mod memory;
 mod migrations;

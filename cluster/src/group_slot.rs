@@ -16,6 +16,7 @@ use replication::replica::Options;
 use replication::store::Stored;
 use replication::{Leadership, Replica, ReplicaKey};
 use rpc::beat::{BEAT, REPORT, beat, before_beat};
+use rpc::host_api::ReplicaStatus;
 use storage::{Engine, Frame};
 use tokio_util::sync::CancellationToken;
 use worker::{ReplicatedLog, Worker, WorkerError};
@@ -107,9 +108,14 @@ impl GroupSlot {
         self.replica.run(store, transport, options, self, stop).await
     }
 
-    /// What is damaged in its copy, until that is rebuilt.
-    pub(crate) fn damage(&self) -> Option<String> {
-        self.replica.damage().or_else(|| self.leader_slot.current().ok()?.service.damage())
+    /// Adds to the status of a group without Raft what only its worker knows.
+    pub(crate) fn complete(&self, status: ReplicaStatus) -> ReplicaStatus {
+        let Ok(leader) = self.leader_slot.current() else { return status };
+        ReplicaStatus {
+            damage: status.damage.or_else(|| leader.service.damage()),
+            pending_merges: status.pending_merges.or_else(|| leader.service.pending_merges()),
+            ..status
+        }
     }
 
     /// Whether a node that is leaving has nothing to hand over here.

@@ -24,6 +24,7 @@ use crate::error::{Result, WorkerError};
 use crate::index::build::OLD_WRITERS_LIMIT;
 use crate::locks::{LockKey, Owner};
 use crate::read::read;
+use crate::sizes::divide::divide;
 use crate::sizes::sample::sample;
 use crate::txn::participants::Participant;
 
@@ -72,6 +73,9 @@ impl Core {
             }
             MaintenanceRequest::Graphs { version } => {
                 self.graph_statuses(version).await.map(MaintenanceReply::Graphs)
+            }
+            MaintenanceRequest::Divide { relation, ranges, parts } => {
+                divide(self, relation, ranges, parts).await.map(MaintenanceReply::Divided)
             }
             MaintenanceRequest::LogExtent => {
                 Ok(MaintenanceReply::LogExtent(self.engine.log_start().0..self.engine.log_end().0))

@@ -11,6 +11,7 @@
 //! writes to its partition that amount to a tenth of its entries.
 
 pub(crate) mod count;
+pub(crate) mod divide;
 pub(crate) mod sample;
 mod walk;
 

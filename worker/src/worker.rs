@@ -299,6 +299,10 @@ impl WorkerApi for Worker {
         self.core.engine.damage().map(str::to_owned)
     }
 
+    fn pending_merges(&self) -> Option<u64> {
+        Some(self.core.engine.stats().pending_merges)
+    }
+
     fn get(&self, request: GetRequest) -> Answering<'_, Vec<Option<FoundRow>>> {
         Box::pin(async move { Ok(self.core.get(request).await?) })
     }

@@ -34,6 +34,8 @@ const DECIMAL128_DIGITS: u16 = 38;
 const VALUE_BYTES: usize = 16;
 /// Fewer strings are added one by one, which costs less than making an array of them.
 const ARRAY_ROWS_MIN: usize = 24;
+/// Integers become the values of a column so many at a time.
+const CONVERTED_ROWS: usize = 128;
 
 enum Column {
     Bool(BooleanBuilder),
@@ -326,10 +328,16 @@ impl ColumnSink<'_> {
             (integers, present): (&[i64], &[bool]),
             convert: impl Fn(i64) -> T::Native,
         ) {
-            let values = Vec::from_iter(integers.iter().copied().map(convert));
-            match present {
-                [] => builder.append_slice(&values),
-                _ => builder.append_values(&values, present),
+            // A buffer on the stack spares an allocation for each block of a file.
+            let mut buffer = [T::Native::default(); CONVERTED_ROWS];
+            for (at, integers) in integers.chunks(CONVERTED_ROWS).enumerate() {
+                let values = &mut buffer[..integers.len()];
+                values.iter_mut().zip(integers).for_each(|(value, it)| *value = convert(*it));
+                match present {
+                    [] => builder.append_slice(values),
+                    _ => builder
+                        .append_values(values, &present[at * CONVERTED_ROWS..][..values.len()]),
+                }
             }
         }
         let all = (integers, present);

@@ -8,6 +8,9 @@ use common::ids::GroupId;
 
 /// The groups that a worker's data is divided into, at most.
 const GROUPS: u64 = 8;
+/// The least size of groups that have their copies on all nodes anyway. Dividing those only makes
+/// each rebuild shorter, and lets several run at once.
+pub(super) const UNSPREAD_BYTES_MIN: u64 = 32 << 30;
 /// A worker that has taken over groups of others keeps so many.
 const GROUPS_MAX: usize = 12;
 

@@ -416,18 +416,22 @@ pub async fn rebalance(
     Ok(divided.unwrap_or(even))
 }
 
-/// See [`division`]. `None` if no worker needs it, or all groups have their copies on all nodes.
+/// See [`division`]. `None` if no worker needs it, or groups have only one copy.
 pub(super) async fn divide_groups(
     state: &CatalogState,
     directory: &dyn WorkerDirectory,
 ) -> Result<Option<Draft>, Report> {
     let (homes, settings) = (state.open_homes(), state.cluster_settings());
     let gains = |group: &Arc<Group>| (2..homes.len()).contains(&group.wanted.len());
-    if settings.group_size_kb == 0
-        || !homes.iter().all(|(_, home)| state.group(*home).is_some_and(gains))
-    {
+    let is_replicated = |group: &Arc<Group>| group.wanted.len() >= 2;
+    let all = |holds: &dyn Fn(&Arc<Group>) -> bool| {
+        homes.iter().all(|(_, home)| state.group(*home).is_some_and(holds))
+    };
+    if settings.group_size_kb == 0 || !all(&is_replicated) {
         return Ok(None);
     }
+    let least = if all(&gains) { 0 } else { division::UNSPREAD_BYTES_MIN };
+    let size_min = least.max(settings.group_size_kb << 10);
     let spread = Spread::survey(state, directory, homes, all_families(state)).await?;
     let (mut holdings, mut steps) = (spread.holdings(state), Vec::new());
     for (worker, home) in &spread.homes {
@@ -435,7 +439,7 @@ pub(super) async fn divide_groups(
         let others = holdings.extract_if(.., |group, _| state.home_of(*group) == Some(*worker));
         own.extend(others.map(|(_, holding)| holding));
         let new = state.worker(*worker).into_iter().flat_map(|worker| worker.future_groups());
-        let moves = division::divide(own, settings.group_size_kb << 10, new);
+        let moves = division::divide(own, size_min, new);
         steps.extend(moves.into_iter().map(|((table, at), to)| spread.step(table, at, to)));
     }
     let reason = format!("divide the data of {} workers among groups", spread.homes.len());

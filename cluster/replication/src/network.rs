@@ -85,6 +85,14 @@ pub(crate) enum Message {
         number: u64,
         needed: Option<LogId>,
     },
+    /// Asks which table files an interrupted snapshot has left. Since protocol 17.
+    HeldFiles,
+    /// As [`Self::Fetch`] of the first chunk, by a replica with such files. Since protocol 17.
+    Resume {
+        transfer: u64,
+        needed: Option<LogId>,
+        held: Bytes,
+    },
 }
 
 /// The answer to [`Message::Heartbeat`].

@@ -58,22 +58,33 @@ impl Fetched {
         links.send::<bool>(ANY_REPLICA.0, &source, &Message::MayLead, PROBE_WAIT).await?;
         let transfer = RunId::random().0 as u64;
         let receive = async {
-            let mut incoming = None;
+            let (mut incoming, held) = (None, Incoming::held(store, damaged).await?);
+            let ask = async |message| -> Result<Option<Bytes>, Report> {
+                links.send(ANY_REPLICA.0, &source, &message, WRITE_WAIT).await
+            };
             for number in 0.. {
-                let (message, began) =
-                    (Message::Fetch { transfer, number, needed }, Instant::now());
-                let chunk: Option<Bytes> =
-                    links.send(ANY_REPLICA.0, &source, &message, WRITE_WAIT).await?;
+                let began = Instant::now();
+                // A node of an earlier release refuses to resume.
+                let chunk = if number == 0
+                    && !held.is_empty()
+                    && let Ok(first) =
+                        ask(Message::Resume { transfer, needed, held: held.clone() }).await
+                {
+                    first
+                } else {
+                    ask(Message::Fetch { transfer, number, needed }).await?
+                };
                 let Some(bytes) = chunk else { break };
                 incoming =
                     Some(Incoming::add(incoming, store, damaged, transfer, number, bytes).await?);
                 pace(began).await;
             }
-            store.open_copy(Incoming::finish(incoming, transfer).await?, memory_bytes).await
+            Incoming::finish(incoming, transfer).await
         };
-        let opened = Box::pin(receive).await;
-        if let Some(partial) = damaged.next().path(store.root()).filter(|_| opened.is_err()) {
-            store.discard(partial).await;
+        let received = Box::pin(receive).await?;
+        let opened = store.open_copy(received, memory_bytes).await;
+        if let Some(unusable) = received.path(store.root()).filter(|_| opened.is_err()) {
+            store.discard(unusable).await;
         }
         Ok(Self { damaged, engine: opened? })
     }
@@ -104,8 +115,10 @@ impl Outgoing {
         engine: Arc<Engine>,
         transfer: u64,
         needed: Option<LogId>,
+        held: &[u8],
     ) -> Result<Self, Report> {
-        let export = blocking(move || Export::begin(&engine)).await?;
+        let mut export = blocking(move || Export::begin(&engine)).await?;
+        export.omit(held);
         let last = position(|key| export.metadata(key))?.last_log_id;
         if last.is_none() || last < needed {
             return Err(Report::internal("this copy is older than the damaged one"));

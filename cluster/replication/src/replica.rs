@@ -4,6 +4,7 @@ mod elections;
 mod heartbeats;
 pub(crate) mod members;
 mod obstacles;
+mod receiving;
 mod repair;
 
 use std::collections::{HashMap, VecDeque};
@@ -18,7 +19,7 @@ use common::simulation::{self, InjectedBug};
 use common::sqlstate::SqlState;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{Instant as _, LogIdOptionExt, RaftLogReader, ServerState, Snapshot};
+use openraft::{Instant as _, LogIdOptionExt, RaftLogReader, ServerState};
 use parking_lot::Mutex;
 use rpc::beat::beat;
 use rpc::error::RpcError;
@@ -31,11 +32,11 @@ use self::obstacles::Vigil;
 use crate::clock::Instant;
 use crate::leadership::Leadership;
 use crate::log_store::LogStore;
-use crate::machine::{Data, Handle, Machine, Raft};
+use crate::machine::{Handle, Machine, Raft};
 use crate::network::{Links, Message, Network};
 use crate::progress::{Announced, Progress};
 use crate::promise::Promise;
-use crate::raft::{self, LeaderId, Metrics, Peer, SnapshotMeta, Vote, blocking, pack, unpack};
+use crate::raft::{self, LeaderId, Metrics, Peer, blocking, pack, unpack};
 use crate::rebuild::Outgoing;
 use crate::retention::Kept;
 use crate::snapshots::Incoming;
@@ -84,7 +85,9 @@ pub struct Replica {
     /// It does not want to lead any more.
     is_leaving: AtomicBool,
     /// Held by whoever writes the directory of the next generation.
-    incoming: tokio::sync::Mutex<Option<Incoming>>,
+    incoming: Arc<tokio::sync::Mutex<Option<Incoming>>>,
+    /// When it last got a part of a snapshot, unless nothing can be left of that.
+    received: Mutex<Option<Instant>>,
     outgoing: tokio::sync::Mutex<Option<Outgoing>>,
     announced: Mutex<Announced>,
     announcements: AtomicU64,
@@ -173,6 +176,7 @@ impl Replica {
             outgoing: tokio::sync::Mutex::default(),
             is_leaving,
             incoming,
+            received: Mutex::new(Some(opened)),
             announced,
             announcements,
             commits,
@@ -331,7 +335,10 @@ impl Replica {
                 Message::PreVote(request) => pack(&self.answer_poll(&request)),
                 Message::Transfer(request) => pack(&self.answer_transfer(request).await?),
                 Message::Fetch { transfer, number, needed } => {
-                    pack(&self.answer_fetch(transfer, number, needed).await?)
+                    pack(&self.answer_fetch(transfer, number, needed, &[]).await?)
+                }
+                Message::Resume { transfer, needed, held } => {
+                    pack(&self.answer_fetch(transfer, 0, needed, &held).await?)
                 }
                 Message::Progress(progress) => {
                     if let Some((engine, applied)) =
@@ -345,56 +352,14 @@ impl Replica {
                 Message::Moved(id, peer) => pack(&self.note_moved(id, peer).await),
                 // In a task: the files must not change hands while work on them goes on for a
                 // caller that has gone.
-                message @ (Message::Chunk { .. } | Message::Install { .. }) => {
+                message
+                @ (Message::HeldFiles | Message::Chunk { .. } | Message::Install { .. }) => {
                     common::tasks::spawn("snapshot", Arc::clone(self).receive(message))
                         .await
                         .map_err(failure)??
                 }
             })
         })
-    }
-
-    async fn receive(self: Arc<Self>, message: Message) -> Result<Bytes, Report> {
-        let mut incoming = self.incoming.lock().await;
-        match message {
-            _ if self.stop.is_cancelled() => Err(RpcError::Stopping.into()),
-            Message::Chunk { transfer, number, bytes } => {
-                *incoming = Some(
-                    Incoming::add(
-                        incoming.take(),
-                        &self.machine.store,
-                        self.stored(),
-                        transfer,
-                        number,
-                        bytes,
-                    )
-                    .await?,
-                );
-                Ok(pack(&()))
-            }
-            Message::Install { transfer, vote, meta } => {
-                self.install(Incoming::finish(incoming.take(), transfer).await?, vote, meta).await
-            }
-            _ => Err(Report::internal("no part of a snapshot")),
-        }
-    }
-
-    async fn install(
-        &self,
-        received: Stored,
-        vote: Vote,
-        meta: SnapshotMeta,
-    ) -> Result<Bytes, Report> {
-        let snapshot =
-            Snapshot { meta, snapshot: Data::Received(received.generation.unwrap_or_default()) };
-        self.follow(vote.leader_id)?;
-        let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        if let Some(unused) =
-            received.path(self.machine.store.root()).filter(|_| self.stored() != received)
-        {
-            self.machine.store.discard(unused).await;
-        }
-        Ok(pack(&answer))
     }
 
     fn metrics<T>(&self, read: impl FnOnce(&Metrics) -> T) -> T {
@@ -412,6 +377,7 @@ impl Replica {
                 if durable.len() > FOLLOWER_ROUNDS { durable.pop_front().flatten() } else { None };
             self.trim(long_ago).await?;
             self.drop_idle_export();
+            self.drop_idle_import();
             // A follower must know of its obstacles before it is asked.
             _ = self.obstacle();
             self.announce_address().await;

@@ -2,8 +2,9 @@
 //! one.
 //!
 //! The snapshot is taken when it is sent, so it may be newer than Raft has asked for; the entries
-//! that the receiver then gets twice are ignored. A process sends one snapshot at a time, and
-//! makes a [pause](pace) after each chunk.
+//! that the receiver then gets twice are ignored. A process sends one snapshot at a time for
+//! every four cores, and makes a [pause](pace) after each chunk. An attempt that follows an
+//! interrupted one leaves out the table files that have arrived.
 //!
 //! Raft goes on from the snapshot that it has asked for, whichever is sent. The entries after that
 //! one may be purged during the wait for the turn. So an attempt that finds it outdated fails, and
@@ -14,11 +15,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use common::error::Report;
+use common::sqlstate::SqlState;
 use openraft::raft::SnapshotResponse;
 use parking_lot::Mutex;
 use rpc::identity::RunId;
 use storage::{Export, Import};
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::machine::position;
@@ -39,7 +41,7 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(2);
 const TURN_KEPT: Duration = Duration::from_secs(5);
 
 /// The process's turn to send a snapshot, between two attempts of one link.
-pub(crate) type Turn = Arc<Mutex<Option<OwnedMutexGuard<()>>>>;
+pub(crate) type Turn = Arc<Mutex<Option<OwnedSemaphorePermit>>>;
 
 /// Has the entries after a snapshot [kept](crate::retention), and notes the end of the transfer
 /// when it is dropped.
@@ -67,7 +69,8 @@ pub(crate) async fn send(
     let turn = match kept {
         Some(turn) => turn,
         None => {
-            let turn = Arc::clone(&machine.store.sending).lock_owned().await;
+            let turn = Arc::clone(&machine.store.sending).acquire_owned().await;
+            let turn = turn.map_err(|error| Report::internal(error.to_string()))?;
             if asked < machine.durable() {
                 keep_turn(link, turn);
                 return Err(Report::internal("a newer snapshot is to be sent"));
@@ -92,7 +95,7 @@ pub(crate) async fn send(
     sent
 }
 
-fn keep_turn(link: &Link, turn: OwnedMutexGuard<()>) {
+fn keep_turn(link: &Link, turn: OwnedSemaphorePermit) {
     *link.turn.lock() = Some(turn);
     let kept = Arc::downgrade(&link.turn);
     common::tasks::spawn("snapshot_turn", async move {
@@ -103,10 +106,14 @@ fn keep_turn(link: &Link, turn: OwnedMutexGuard<()>) {
 
 async fn transfer(link: &Link, vote: Vote) -> Result<SnapshotResponse<Types>, Report> {
     let engine = link.network.machine.require_engine()?;
-    let export = blocking(move || Export::begin(&engine)).await?;
+    let mut export = blocking(move || Export::begin(&engine)).await?;
     let meta = position(|key| export.metadata(key))?;
     if meta.last_log_id.is_none_or(|last| last.leader_id > vote.leader_id) {
         return Err(Report::internal("the leader has changed"));
+    }
+    // Only a node of this release gets files, and only that understands the question.
+    if export.has_files() {
+        export.omit(&link.send::<Bytes>(Message::HeldFiles, WRITE_WAIT).await?);
     }
     let read = |mut export: Export| blocking(move || export.next_chunk().map(|it| (export, it)));
     let (transfer, (mut export, mut chunk)) = (RunId::random().0 as u64, read(export).await?);
@@ -141,6 +148,12 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
+    /// The table files that earlier transfers to a replica have left.
+    pub(crate) async fn held(store: &Store, current: Stored) -> Result<Bytes, Report> {
+        let (disk, path) = (Arc::clone(store.disk()), current.next().path(store.root()));
+        blocking(move || Import::held(&disk, &path.unwrap_or_default())).await
+    }
+
     /// Takes a chunk. The first one of a transfer ends any other transfer.
     pub(crate) async fn add(
         known: Option<Self>,
@@ -148,6 +161,21 @@ impl Incoming {
         current: Stored,
         transfer: u64,
         number: u64,
+        bytes: Bytes,
+    ) -> Result<Self, Report> {
+        let added = Self::write(known, store, current, (transfer, number), bytes).await;
+        // The other copies on this disk need the room more than the next attempt.
+        if added.as_ref().is_err_and(|error| error.sqlstate == SqlState::DISK_FULL) {
+            store.discard(current.next().path(store.root()).unwrap_or_default()).await;
+        }
+        added
+    }
+
+    async fn write(
+        known: Option<Self>,
+        store: &Store,
+        current: Stored,
+        (transfer, number): (u64, u64),
         bytes: Bytes,
     ) -> Result<Self, Report> {
         if number == 0 {

@@ -21,6 +21,7 @@ use rpc::host_api::Obstacle;
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 use storage::{Engine, EngineOptions, StorageError};
+use tokio::sync::Semaphore;
 
 use crate::journal::{Journal, put};
 use crate::log_store::{self, Entries, LogStore};
@@ -36,6 +37,8 @@ pub const REPLICAS: &str = "replicas";
 /// The journal's segments are a quarter of an engine's, and it has little metadata to cache.
 const JOURNAL_SEGMENT_PART: u64 = 4;
 const SMALL_MEMORY_BYTES: usize = 16 << 20;
+/// A snapshot that is being sent keeps about one core busy.
+const CORES_PER_SNAPSHOT: usize = 4;
 
 /// What the journal has of a replica beside its log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -50,6 +53,11 @@ impl Stored {
     /// The replica as it is after its next snapshot.
     pub(crate) fn next(self) -> Self {
         Self { generation: Some(self.generation.unwrap_or(0) + 1), ..self }
+    }
+
+    /// Its directory, and that of a snapshot which it may have received in part.
+    fn paths(self, root: &Path) -> impl Iterator<Item = PathBuf> {
+        [self, self.next()].into_iter().filter_map(|stored| stored.path(root))
     }
 
     /// The directory of its engine in a data directory.
@@ -69,8 +77,8 @@ pub struct Store {
     journal: Arc<Journal>,
     /// Each replica's part of the journal.
     logs: Mutex<BTreeMap<ReplicaKey, LogStore>>,
-    /// Held while a snapshot is sent, so that they go one at a time.
-    pub(crate) sending: Arc<tokio::sync::Mutex<()>>,
+    /// Has a permit for each snapshot that may be sent at a time.
+    pub(crate) sending: Arc<Semaphore>,
     pub scrubber: Scrubber,
     /// Of the open engines, by their directories.
     activities: Mutex<BTreeMap<PathBuf, Weak<Activity>>>,
@@ -102,7 +110,9 @@ impl Store {
             template,
             journal,
             logs: Mutex::default(),
-            sending: Arc::default(),
+            sending: Arc::new(Semaphore::new(
+                common::tasks::threads().div_ceil(CORES_PER_SNAPSHOT),
+            )),
             scrubber: Scrubber::default(),
             activities: Mutex::default(),
             isolation: Mutex::default(),
@@ -117,7 +127,7 @@ impl Store {
             store.logs.lock().insert(*key, log);
         }
         let (root, disk) = (store.root(), store.disk());
-        let known: Vec<PathBuf> = stored.iter().filter_map(|stored| stored.path(root)).collect();
+        let known: Vec<PathBuf> = stored.iter().flat_map(|stored| stored.paths(root)).collect();
         for name in disk.list(&root.join(REPLICAS)).unwrap_or_default() {
             let path = root.join(REPLICAS).join(name);
             if !known.contains(&path) {
@@ -176,7 +186,7 @@ impl Store {
         self.journal.write(frame).await?;
         self.logs.lock().remove(&stored.key);
         self.journal.hold(&stored.key.to_string(), None);
-        if let Some(path) = stored.path(self.root()) {
+        for path in stored.paths(self.root()) {
             self.discard(path).await;
         }
         Ok(())

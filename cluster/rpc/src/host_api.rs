@@ -101,6 +101,9 @@ pub struct ReplicaStatus {
     /// Since protocol 17.
     #[serde(default)]
     pub obstacle: Option<Obstacle>,
+    /// How many of its tables and indexes wait for a merge or have one. Since protocol 17.
+    #[serde(default)]
+    pub pending_merges: Option<u64>,
 }
 
 /// Why a replica cannot commit, or could not as its group's leader.

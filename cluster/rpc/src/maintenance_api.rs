@@ -53,6 +53,9 @@ pub enum MaintenanceRequest {
     Stream(StreamRequest),
     /// The graphs of vector indexes, with those of that version. Since protocol 15.
     Graphs { version: CatalogVersion },
+    /// Keys that divide some ranges of a table into up to so many parts of one size, as far as its
+    /// files show. Since protocol 17.
+    Divide { relation: RelationId, ranges: Vec<(PartitionRef, Bytes, Option<Bytes>)>, parts: u32 },
 }
 
 /// The answer to an [`MaintenanceRequest`].
@@ -77,6 +80,8 @@ pub enum MaintenanceReply {
     Undelivered(Option<Vec<(Bytes, Bytes)>>),
     Stream(StreamReply),
     Graphs(Vec<GraphStatus>),
+    /// In ascending order.
+    Divided(Vec<Bytes>),
 }
 
 /// The graph of a vector index in one partition.

@@ -627,6 +627,11 @@ pub trait WorkerApi: Send + Sync {
         None
     }
 
+    /// See [`crate::host_api::ReplicaStatus::pending_merges`], if that is known without a message.
+    fn pending_merges(&self) -> Option<u64> {
+        None
+    }
+
     /// Reads rows by key; one answer for each key, in order.
     fn get(&self, request: GetRequest) -> Answering<'_, Vec<Option<FoundRow>>>;
     /// A short scan.

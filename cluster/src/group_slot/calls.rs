@@ -69,6 +69,10 @@ impl Serving {
         self.worker.damage()
     }
 
+    pub(super) fn pending_merges(&self) -> Option<u64> {
+        self.worker.pending_merges()
+    }
+
     /// See [`crate::steering::Drain`].
     pub(super) async fn drain(&self, limit: Duration) -> bool {
         self.is_draining.send_replace(true);

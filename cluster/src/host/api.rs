@@ -78,6 +78,7 @@ impl Host {
                 Vec::new()
             },
             damage: slot.damage(),
+            pending_merges: replica.and_then(|it| Some(it.engine()?.stats().pending_merges)),
             obstacle: replica.and_then(|replica| replica.obstacle()),
             problem: replica
                 .map_or_else(|| self.store().journal().problem(), |replica| replica.problem()),
@@ -152,9 +153,9 @@ impl HostApi for Host {
                 self.status(worker, slot.key, slot.leader_slot.is_serving(), &slot.replica)
             });
             Ok(catalog
-                .chain(groups.values().map(|slot| ReplicaStatus {
-                    damage: slot.damage(),
-                    ..self.status(worker, slot.key, slot.leader_slot.is_serving(), &slot.replica)
+                .chain(groups.values().map(|slot| {
+                    let is_leader = slot.leader_slot.is_serving();
+                    slot.complete(self.status(worker, slot.key, is_leader, &slot.replica))
                 }))
                 .collect())
         })

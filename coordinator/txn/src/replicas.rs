@@ -108,12 +108,14 @@ fn single_copies(
         let replica = group.replica_on(worker)?;
         let members =
             vec![MemberStatus { replica, is_voter: true, is_reachable: true, lag_ms: Some(0) }];
+        let leader = directory.leader(group.id).ok();
         Some(ReplicaStatus {
             group: group.id,
             replica: replica.id,
             is_leader: true,
             has_data: true,
-            damage: directory.leader(group.id).ok().and_then(|leader| leader.damage()),
+            damage: leader.as_ref().and_then(|leader| leader.damage()),
+            pending_merges: leader.and_then(|leader| leader.pending_merges()),
             obstacle: None,
             closed: None,
             members,

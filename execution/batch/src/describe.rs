@@ -25,6 +25,7 @@ use datafusion::physical_plan::{ExecutionPlan, Partitioning, displayable};
 
 use crate::access::paths::{Route, RouteKind};
 use crate::distributed::exchange::ExchangeExec;
+use crate::distributed::join_keys::CollectKeysExec;
 use crate::distributed::scatter::ScatterExec;
 use crate::exec::batch_limits::LimitedExec;
 use crate::exec::coordinator_only::UNKNOWN_VALUE;
@@ -94,6 +95,7 @@ impl Operator {
         let is_hidden = LimitedExec::operator_of(plan).downcast_ref().is_some_and(only_picks)
             || plan.is::<CooperativeExec>()
             || plan.is::<CheckpointExec>()
+            || plan.is::<CollectKeysExec>()
             || plan.is::<BufferExec>()
             || plan.is::<VaryingExec>();
         if let (true, [child]) = (is_hidden, plan.children().as_slice()) {

@@ -161,11 +161,9 @@ impl Planner {
         plan: &LogicalPlan,
         context: &Arc<StatementContext>,
     ) -> Result<Arc<dyn ExecutionPlan>, Report> {
-        let tables = if has_keyed_join(plan) { tables(plan) } else { BTreeSet::new() };
+        let (hidden, how) = (hidden_tables(plan), (has_keyed_join(plan), false));
         let (plan_statistics, mut state) = (
-            self.statistics
-                .plan_statistics(context, tables, hidden_tables(plan).as_ref(), false)
-                .await,
+            self.statistics.plan_statistics(context, tables(plan), hidden.as_ref(), how).await,
             self.state_for(context),
         );
         state.config_mut().options_mut().extensions.insert(plan_statistics);
@@ -184,7 +182,7 @@ impl Planner {
     ) -> Result<Operator, Report> {
         let plan_statistics = self
             .statistics
-            .plan_statistics(context, tables(plan), hidden_tables(plan).as_ref(), true)
+            .plan_statistics(context, tables(plan), hidden_tables(plan).as_ref(), (true, true))
             .await;
         Ok(Operator::estimated(&self.physical(plan, context).await?, &plan_statistics))
     }
@@ -307,6 +305,7 @@ mod tests {
             "EnsureCooperative",
             "gather_unions",
             "add_checkpoints",
+            "pass_join_keys",
             "limit_batches",
         ];
         assert_eq!(names, expected);

@@ -13,6 +13,7 @@ use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::Transformed;
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::error::{DataFusionError, Result};
+use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, TableSource, TableType};
 use datafusion::physical_plan::ExecutionPlan;
 use functions::rewrite::Rewrite;
@@ -24,6 +25,7 @@ use crate::distributed::scatter::ScatterExec;
 use crate::exec::scan::ScanExec;
 use crate::optimizer::simplify::computed;
 use crate::scan::{AccessPath, ScanSpec};
+use crate::statistics::PlanStatistics;
 
 /// See the module.
 #[derive(Debug)]
@@ -65,7 +67,13 @@ impl TableProvider for SampledTable {
             }
         }
         let percent = percent.ok_or_else(malformed)?;
-        let whole = self.0.scan(state, projection, &[], None).await?;
+        // The blocks of a sample follow from whole partitions, whatever the cores and the files.
+        let mut state =
+            state.as_any().downcast_ref::<SessionState>().ok_or_else(malformed)?.clone();
+        let planned = PlanStatistics::of(state.config_options())?.clone();
+        let undivided = PlanStatistics { divides: false, ..planned };
+        state.config_mut().options_mut().extensions.insert(undivided);
+        let whole = self.0.scan(&state, projection, &[], None).await?;
         let sampled = whole.rewrite_up(|node| match node.downcast_ref::<ScatterExec>() {
             Some(scatter) => sampled(scatter, percent, seed).map(Transformed::yes),
             None => Ok(Transformed::no(node)),

@@ -12,8 +12,13 @@ use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr};
+use partition::bounds::Bounds;
 use rpc::worker_api::{BatchStream, FragmentRequest, PartitionRef, ReadContext};
 use serde::{Deserialize, Serialize};
+
+use self::keys::JoinKeys;
+
+pub mod keys;
 
 /// One contiguous piece of a partition to read.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,6 +28,23 @@ pub struct ScanPiece {
     /// partition prefix of a local index).
     pub lo: Bytes,
     pub hi: Option<Bytes>,
+    /// Whether other streams read all the rest of its partition. A worker before protocol 17 cannot
+    /// read it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_whole: bool,
+}
+
+impl ScanPiece {
+    /// A piece that has not been divided among streams.
+    pub fn new(partition: PartitionRef, lo: Bytes, hi: Option<Bytes>) -> Self {
+        Self { partition, lo, hi, is_of_whole: false }
+    }
+
+    /// Whether it is all of one of these partitions.
+    pub(crate) fn is_all_of(&self, bounds: &Bounds) -> bool {
+        let own = bounds.range(bounds.route(&self.lo));
+        own.lo == self.lo && own.hi == self.hi
+    }
 }
 
 /// Through which structure the rows are found.
@@ -83,6 +105,30 @@ pub struct ScanSpec {
     /// Rows outside of these may be left out. A worker before protocol 17 cannot read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bounds: Vec<ScanBounds>,
+    /// It travels beside the spec.
+    #[serde(skip)]
+    pub size: TableSize,
+    /// Rows without one of these keys may be left out.
+    #[serde(skip)]
+    pub join_keys: Vec<JoinKeys>,
+}
+
+/// What the planner takes a scanned table for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TableSize {
+    /// Or its rows must not be sieved.
+    #[default]
+    Small,
+    /// It has rows for several streams, and may exceed the column cache.
+    Large,
+    /// It exceeds any cache: `partita.large_join_rows = 0` plans as for such tables.
+    Huge,
+}
+
+impl TableSize {
+    pub fn is_small(&self) -> bool {
+        *self == Self::Small
+    }
 }
 
 /// The values that are wanted in a column which is stored as an integer. NULL is none of them.

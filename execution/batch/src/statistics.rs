@@ -43,11 +43,13 @@ use crate::context::{JoinSettings, Reader, StatementContext};
 
 /// How long a join of the batch executor waits for statistics that are on their way.
 const JOIN_WAIT: Duration = Duration::from_secs(2);
+/// A stream of a scan is to have so many times [`JoinSettings::large_rows`].
+const STREAM_ROWS_FACTOR: u64 = 8;
 /// Tables that [`Statistics::refresh`] checks at once.
 const REFRESHES_MAX: usize = 16;
 
 /// What one coordinator has learnt of tables.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Statistics {
     store: Arc<Store>,
 }
@@ -63,6 +65,11 @@ pub(crate) struct PlanStatistics {
     pub(crate) has_barriers: bool,
     /// If workers may exchange rows: those that know the statement's transaction.
     pub(crate) exchanges: Option<Vec<GroupId>>,
+    /// The most [streams](Statistics::streams) of its tables without children.
+    pub(crate) shared_streams: usize,
+    /// Whether a scan may divide a partition among streams.
+    pub(crate) divides: bool,
+    pub(crate) all: Statistics,
 }
 
 impl Statistics {
@@ -106,6 +113,13 @@ impl Statistics {
         self.store.find(table)?.current()
     }
 
+    /// How many streams of a scan the known rows of a table are enough for.
+    pub(crate) fn streams(&self, context: &StatementContext, table: &Arc<Table>) -> usize {
+        let each = context.joins.large_rows.saturating_mul(STREAM_ROWS_FACTOR).max(1);
+        let known = self.known(table).filter(|_| context.catalog.is_upgraded());
+        known.map_or(1, |known| (known.rows / each as f64) as usize).max(1)
+    }
+
     /// Checks tables, and waits for that. One whose workers do not answer keeps what it has, since
     /// only estimates depend on it.
     pub async fn refresh(&self, tables: &[Arc<Table>], urgency: Urgency) {
@@ -129,13 +143,13 @@ impl Statistics {
     }
 
     /// Samples are used if a table is large, or if `is_explained`. If the plan has security
-    /// barriers, `hidden` has the tables beneath them.
+    /// barriers, `hidden` has the tables beneath them. It waits for statistics if `is_awaited`.
     pub(crate) async fn plan_statistics(
         &self,
         context: &StatementContext,
         tables: BTreeSet<Oid>,
         hidden: Option<&BTreeSet<Oid>>,
-        is_explained: bool,
+        (is_awaited, is_explained): (bool, bool),
     ) -> PlanStatistics {
         let (reader, joins, catalog) = (&context.reader(), context.joins, &context.catalog);
         let size = |table: Arc<Table>| async move {
@@ -150,12 +164,10 @@ impl Statistics {
             let _late = tokio::time::timeout(JOIN_WAIT, tracked.settled()).await;
             Some((tracked.current()?, table))
         };
-        let sized: Vec<_> =
-            join_all(tables.into_iter().filter_map(|oid| catalog.table(oid)).map(size))
-                .await
-                .into_iter()
-                .flatten()
-                .collect();
+        let tables = || tables.iter().filter_map(|oid| catalog.table(*oid));
+        let sized = join_all(tables().filter(|_| is_awaited).map(size)).await;
+        let sized: Vec<_> = sized.into_iter().flatten().collect();
+        let shared_streams = tables().map(|it| self.streams(context, &it)).max().unwrap_or(1);
         let is_large = sized.iter().any(|(known, _)| known.rows >= joins.large_rows as f64);
         let sample = |(known, table): (Arc<TableStatistics>, Arc<Table>)| {
             // An estimate would reveal rows that a policy or a view hides.
@@ -177,6 +189,9 @@ impl Statistics {
             joins,
             is_large,
             has_barriers: hidden.is_some(),
+            shared_streams,
+            divides: true,
+            all: self.clone(),
             exchanges: exchanges
                 .then(|| context.read.own.iter().flat_map(|own| own.known_at.clone()).collect()),
         }

@@ -42,7 +42,8 @@ const pages = {
     const state = (node) => h('span', { class: { live: 'good', slow: 'warn' }[node.health] ?? 'bad' }, node.health);
     const leads = (node) => `${node.leads} of ${node.copies} groups${node.leads_catalog ? ', catalog' : ''}`;
     const columns = [['Node', (node) => workerName(node.worker)], ['Health', state], plain('Region', 'region'), plain('Zone', 'zone'), plain('Address', 'address'), plain('SQL', 'sql_address'),
-      ['Leads', leads], numeric('Partitions', 'partitions'), numeric('Size', 'bytes', bytes), numeric('Requests/s', 'requests_per_s'), numeric('Lag (ms)', 'lag_ms')];
+      ['Leads', leads], numeric('Partitions', 'partitions'), numeric('Size', 'bytes', bytes), numeric('Requests/s', 'requests_per_s'), numeric('Lag (ms)', 'lag_ms'),
+      numeric('Merges due', 'pending_merges')];
     const problems = health.length ? table(health, [['Problem', (row) => h('span', { class: 'warn' }, row.problem)], plain('Advice', 'advice')]) : h('p', { class: 'good' }, 'Nothing is wrong.');
     return [
       card('', 'Nodes', 'partita.workers, partita.replicas', table(nodes, columns, 'There are no workers.')),

@@ -5,10 +5,10 @@ SELECT current_user AS "user", current_database() AS database, rolsuper AS is_su
 
 -- name: nodes
 SELECT w.worker, w.address, w.sql_address, w.region, w.zone, w.health, w.total_partitions AS partitions, w.total_bytes AS bytes, w.requests_per_s,
-       coalesce(r.leads, 0) AS leads, coalesce(r.copies, 0) AS copies, r.leads_catalog, r.lag_ms
+       coalesce(r.leads, 0) AS leads, coalesce(r.copies, 0) AS copies, r.leads_catalog, r.lag_ms, r.pending_merges
 FROM partita.workers w
 LEFT JOIN (SELECT worker, count(*) FILTER (WHERE role = 'leader' AND group_id > 0) AS leads, count(*) FILTER (WHERE group_id > 0) AS copies,
-                  bool_or(role = 'leader' AND group_id = 0) AS leads_catalog, max(lag_ms) AS lag_ms
+                  bool_or(role = 'leader' AND group_id = 0) AS leads_catalog, max(lag_ms) AS lag_ms, sum(pending_merges) AS pending_merges
            FROM partita.replicas GROUP BY worker) r ON r.worker = w.worker
 ORDER BY w.worker LIMIT 1000;
 

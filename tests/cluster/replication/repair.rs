@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::time::Duration;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
 use tests::nodes::{Nodes, Role};
 use tests::wait;
 
-use super::{ATTEMPTS, await_copies, await_rows, cluster, directory, extend_items, refusal, run};
+use super::{
+    ATTEMPTS, SOON, await_copies, await_rows, cluster, directory, extend_items, refusal, run,
+};
 
 /// How long a follower keeps the entries that it has applied, and a little more.
 const FOLLOWER_MEMORY: Duration = Duration::from_secs(13);
@@ -32,6 +35,52 @@ fn each_node_in_turn_is_wiped_and_comes_back_as_a_new_worker() {
         nodes.await_health();
         extend_items(&mut client, count);
     }
+}
+
+#[test]
+fn a_rebuild_that_is_killed_keeps_the_files_that_have_arrived() {
+    let directory = directory();
+    let mut nodes = Nodes::new(directory.path());
+    (0..3).for_each(|_| _ = nodes.add(Role::Node, &["--memory-mb", "512"]));
+    nodes.await_health();
+    let mut client = nodes.client(0);
+    run(&mut client, "CREATE TABLE noise (id int PRIMARY KEY, bytes bytea)");
+    let row =
+        "SELECT string_agg(sha512((i || ' ' || j)::bytea), '') FROM generate_series(1, 400) j";
+    run(
+        &mut client,
+        &format!("INSERT INTO noise SELECT i, ({row}) FROM generate_series(1, 800) i"),
+    );
+    let digest = "SELECT md5(string_agg(md5(bytes), '' ORDER BY id)) FROM noise";
+    let expected = run(&mut client, digest);
+    run(&mut client, "VACUUM FULL noise");
+
+    nodes.kill(2);
+    std::fs::remove_dir_all(nodes.data(2)).unwrap();
+    let relay = nodes.delay(2);
+    relay.set_millis(100);
+    nodes.start(2);
+    let arrived = wait::until(4 * SOON, || Some(table_files(&nodes, 2)).filter(|it| it.len() > 3));
+    nodes.kill(2);
+    let (arrived, interrupted) = (arrived.unwrap(), table_files(&nodes, 2));
+    relay.set_millis(0);
+    nodes.start(2);
+    await_copies(&mut nodes.client(0), 3);
+    nodes.await_health();
+    let all = table_files(&nodes, 2);
+    assert!(all.len() > interrupted.len(), "the first transfer was complete");
+    assert!(arrived.intersection(&all).count() >= 3, "{arrived:?} were sent again: {all:?}");
+    nodes.kill(0);
+    await_rows(&mut nodes.client(2), digest, &expected);
+}
+
+/// The table files of a node's replicas, each with the time of its last write.
+fn table_files(nodes: &Nodes, node: usize) -> BTreeSet<(PathBuf, SystemTime)> {
+    let entries = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let files =
+        entries(nodes.data(node).join("replicas")).flat_map(|it| entries(it.path().join("base")));
+    let tables = files.filter(|file| file.path().extension().is_some_and(|it| it == "table"));
+    tables.filter_map(|file| Some((file.path(), file.metadata().ok()?.modified().ok()?))).collect()
 }
 
 #[test]

@@ -154,6 +154,8 @@ fn every_join_order_and_exchange_gives_postgresqls_rows() {
     ];
     let (mut random, mut differences, mut answered, mut seen) =
         (Random::new(seed, "joins"), Vec::new(), 0, BTreeSet::new());
+    // A scan of files leaves out the rows for which a join has no partner.
+    let schema = schema.chain(["CHECKPOINT".to_owned()]);
     for setup in [schema.collect(), changes.map(str::to_owned).to_vec()] {
         for sql in setup {
             let done =

@@ -11,6 +11,7 @@
 
 mod blocks;
 mod columns;
+mod passing;
 mod visit;
 
 use std::collections::VecDeque;
@@ -36,6 +37,7 @@ use storage::{ColumnBounds, Progress, ScanEnd, ScanRange, View};
 
 use self::blocks::{Blocks, Keys, Stalled};
 use self::columns::Columns;
+use self::passing::Passing;
 use self::visit::Visit;
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
@@ -90,11 +92,12 @@ impl StorageScan {
             AccessPath::LocalIndex { storage, .. } => Some(storage),
         };
         let bounds = state.bounds(spec.storage);
-        let whole = |lo: &Bytes, hi: &Option<Bytes>| {
-            let range = KeyRange { lo: lo.clone(), hi: hi.clone() };
-            bounds.as_ref().is_some_and(|bounds| {
-                bounds.overlapping(&range).all(|at| bounds.range(at) == range)
-            })
+        let whole = |piece: &ScanPiece| {
+            let range = KeyRange { lo: piece.lo.clone(), hi: piece.hi.clone() };
+            piece.is_of_whole
+                || bounds.as_ref().is_some_and(|bounds| {
+                    bounds.overlapping(&range).all(|at| bounds.range(at) == range)
+                })
         };
         let (mut cursors, mut is_whole) = (VecDeque::with_capacity(pieces.len()), index.is_none());
         let wanted = spec.bounds.iter().filter(|bounds| bounds.column < spec.row_types.len());
@@ -117,10 +120,9 @@ impl StorageScan {
                 1,
                 touched,
             );
-            is_whole &= whole(&piece.lo, &piece.hi);
+            is_whole &= whole(piece);
             let partitions = bounds.as_ref().map_or(1, |bounds| bounds.len());
-            let mut cursor =
-                PieceCursor::new(piece, &spec.access, whole(&piece.lo, &piece.hi), partitions);
+            let mut cursor = PieceCursor::new(piece, &spec.access, whole(piece), partitions);
             cursor.progress = cursor.progress.within(Arc::clone(&wanted));
             if spec.reverse { cursors.push_front(cursor) } else { cursors.push_back(cursor) }
         }
@@ -144,6 +146,7 @@ impl StorageScan {
                 && columns.padding * BATCH_ROWS <= BATCH_BYTES,
             batch_rows: BATCH_ROWS,
             batch_bytes: BATCH_BYTES,
+            passing: None,
             columns,
             single_rows: 0,
             ready: VecDeque::new(),
@@ -197,10 +200,9 @@ impl ScanSource for StorageScan {
         }
         let order = spec.merge_order(&schema).filter(|_| pieces.len() > 1);
         let Some(order) = order else {
-            return Ok(self
-                .scan(spec, pieces, context, &schema)
-                .map_err(to_datafusion)?
-                .stream(schema));
+            let scan = self.scan(spec, pieces, context, &schema).map_err(to_datafusion)?;
+            let passing = Passing::new(&self.core, spec, stream);
+            return Ok(Scan { passing, ..scan }.stream(schema));
         };
         let scans = pieces
             .iter()
@@ -330,6 +332,7 @@ struct Scan {
     batch_bytes: usize,
     /// Whether columns are asked for.
     by_columns: bool,
+    passing: Option<Passing>,
     columns: Columns,
     /// Rows that did not come as columns.
     single_rows: usize,
@@ -354,6 +357,8 @@ impl Scan {
             self.settled = Some(self.core.settle(self.table, self.context.at).await?);
         }
         loop {
+            // A sieve may have left no row of a block.
+            self.ready.retain(|batch| batch.num_rows() > 0);
             if let Some(batch) = self.ready.pop_front() {
                 return Ok(Some((batch, self)));
             }
@@ -488,6 +493,11 @@ impl Scan {
         };
         let end = if self.by_columns {
             let layout = Arc::clone(&visit.columns.layout);
+            if let Some(passing) = &mut self.passing
+                && let Some(tests) = passing.tests(&self.core, (self.table, &layout))?
+            {
+                cursor.progress.passing(tests);
+            }
             view.scan_columns(
                 range,
                 (at, self.context.own),

@@ -327,6 +327,11 @@ impl Blocks {
         self.cache.block_rows
     }
 
+    /// The memory that all blocks of the engine may take at the moment.
+    pub(crate) fn capacity(&self) -> usize {
+        self.cache.limit().saturating_add(self.cache.spare.offered())
+    }
+
     /// The block that a key is in.
     pub(crate) fn find(&self, relation: RelationId, key: &[u8]) -> Found {
         let by_start = self.by_start.lock();

@@ -43,6 +43,17 @@ impl RowLayout {
         Self { types: self.types.clone(), missing: self.missing.clone(), columns }
     }
 
+    /// About how much memory its columns take for a row that is stored in so many bytes.
+    pub(crate) fn column_bytes(&self, row_bytes: f64) -> f64 {
+        let varying = size_of::<i32>() as f64 + row_bytes / self.types.len().max(1) as f64;
+        let width = |column: &RowColumn| match column {
+            RowColumn::Stored(position) => self.types[*position].arrow().primitive_width(),
+            RowColumn::Version | RowColumn::Xmin => Some(size_of::<u64>()),
+            RowColumn::Key => None,
+        };
+        self.columns.iter().map(|column| width(column).map_or(varying, |it| it as f64)).sum()
+    }
+
     /// The columns that table files must give.
     pub(crate) fn projection(&self) -> Projection {
         let mut columns: Vec<_> = self.types.iter().map(|ty| (Width::of(*ty), false)).collect();
@@ -150,35 +161,47 @@ impl RowColumns {
         self.xmins.is_none()
     }
 
-    /// Takes rows of a table file.
+    /// Takes rows of a table file, or only the `picked` ones. Each of all has one of `versions`.
     #[inline]
     pub(crate) fn append_plain(
         &mut self,
         plain: &PlainRows<'_>,
+        picked: Option<&[usize]>,
         versions: &[u64],
     ) -> Result<(), RowError> {
         let (rows, decoded) = (&plain.rows, &mut self.decoded);
-        self.stored.append_columns(rows.len(), |position, mut sink| {
+        let count = picked.map_or(rows.len(), <[usize]>::len);
+        if count == 0 {
+            return Ok(());
+        }
+        self.stored.append_columns(count, |position, mut sink| {
             let Some(column) = plain.column(position) else {
-                return rows.clone().try_for_each(|_| sink.append_missing());
+                return (0..count).try_for_each(|_| sink.append_missing());
             };
-            if column.decode_numbers(rows.clone(), decoded)
-                && sink.append_integers(&decoded.numbers, &decoded.present)
-            {
+            let has_numbers = match picked {
+                Some(picked) => column.pick_numbers(picked, decoded),
+                None => column.decode_numbers(rows.clone(), decoded),
+            };
+            if has_numbers && sink.append_integers(&decoded.numbers, &decoded.present) {
                 return Ok(());
             }
-            column.decode_cells(rows.clone(), |row, key| plain.read_key(row, key), decoded);
+            let read_key = |row, key: &mut _| plain.read_key(row, key);
+            match picked {
+                Some(picked) => column.pick_cells(picked, read_key, decoded),
+                None => column.decode_cells(rows.clone(), read_key, decoded),
+            }
             self.stored_bytes += decoded.cells.bytes.len();
             sink.append_cells((&mut decoded.cells.bytes, &decoded.cells.ends), &decoded.present)
         })?;
+        let taken = || (0..count).map(|at| picked.map_or(rows.start + at, |picked| picked[at]));
         if let Some(keys) = &mut self.keys {
-            for row in rows.clone() {
+            for row in taken() {
                 plain.read_key(row, &mut self.key);
                 keys.append_value(&self.key);
             }
         }
         if let Some(own) = &mut self.versions {
-            own.append_slice(versions);
+            taken().for_each(|row| own.append_value(versions[row - rows.start]));
         }
         Ok(())
     }

@@ -146,6 +146,11 @@ impl StorageError {
         self.sqlstate() == SqlState::DATA_CORRUPTED
     }
 
+    /// Whether a file is damaged, or has a sector that cannot be read.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.is_damage() || matches!(self, Self::Io { action: "read", .. })
+    }
+
     pub(crate) fn is_disk_full(&self) -> bool {
         self.sqlstate() == SqlState::DISK_FULL
     }

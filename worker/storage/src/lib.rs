@@ -106,6 +106,6 @@ pub use snapshot::{Export, Import};
 pub use table_files::{ColumnBounds, FileId, KeyPart, KeyParts, Shape, Width};
 pub use transactions::UndecidedPrepares;
 pub use view::{
-    ColumnVisitor, History, Piece, Progress, ReadOutcome, SampledRow, Sampling, ScanEnd, ScanRange,
-    View, Visitor,
+    ColumnTest, ColumnVisitor, History, Piece, Progress, ReadOutcome, SampledRow, Sampling,
+    ScanEnd, ScanRange, View, Visitor,
 };

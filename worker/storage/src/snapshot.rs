@@ -8,6 +8,9 @@
 //! The versions travel as table files once the engine has a [shape](crate::Record::shape), and
 //! otherwise one by one, which is all that version 0.1.0 reads and writes.
 //!
+//! An interrupted transfer leaves its large table files in the new directory. The next one
+//! [lists](Import::held) them, and an export that has the same files [omits](Export::omit) them.
+//!
 //! | bytes of a chunk | what |
 //! |---|---|
 //! | 1 | its [`Kind`] |
@@ -16,6 +19,7 @@
 //! | 4 | CRC-32 of all bytes before, little-endian; it goes on from that of the chunk before, so that none can be left out or repeated |
 
 mod export;
+mod held;
 mod import;
 
 use bytes::Bytes;
@@ -31,7 +35,8 @@ const CHUNK_BYTES: usize = 2 << 20;
 /// What the pairs of a chunk are. Chunks come in this order, those of one shard together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
-    /// The log's first position (8 bytes, big-endian), and the file `CHECKPOINT`.
+    /// The log's first position (8 bytes, big-endian), and the file `CHECKPOINT`. If files are
+    /// omitted, then nothing, and their [list](held).
     Begin = 1,
     /// Nothing, and the body of a frame.
     Log,
@@ -47,7 +52,8 @@ enum Kind {
     /// No pairs. It comes last.
     End,
     /// For each file of a relation: its id (16 bytes, big-endian) with each piece of its contents,
-    /// and with nothing at its end. Then the relation (4 bytes, big-endian), and its runs.
+    /// and with nothing at its end, which is all for an omitted file. Then the relation (4
+    /// bytes, big-endian), and its runs.
     Files,
 }
 

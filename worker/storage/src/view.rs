@@ -26,6 +26,7 @@ mod columns;
 mod get;
 mod merge;
 mod scan;
+mod sieve;
 mod sizes;
 mod skip;
 mod stream;
@@ -34,6 +35,7 @@ mod tests;
 mod versions;
 
 pub use columns::{ColumnVisitor, Piece, Progress};
+pub use sieve::ColumnTest;
 pub use sizes::{SampledRow, Sampling};
 pub use versions::History;
 

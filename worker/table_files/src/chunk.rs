@@ -211,6 +211,48 @@ impl Column {
             strings.extend(indexes, &mut out.cells, &mut out.numbers);
             return spread(&mut out.cells.ends, &out.present, |end| end.unwrap_or(0));
         }
+        self.append_each(rows, read_key, &mut out.cells);
+    }
+
+    /// As [`Self::decode_numbers`], for scattered rows.
+    pub fn pick_numbers(&self, rows: &[usize], out: &mut Decoded) -> bool {
+        let Values::Numbers(numbers) = &self.values else { return false };
+        self.pick_presence(rows, &mut out.present);
+        let number =
+            |row: &usize| if self.is_null(*row) { 0 } else { numbers.get(self.index(*row)) };
+        out.numbers.clear();
+        match self.present {
+            None => out.numbers.extend(rows.iter().map(|row| numbers.get(*row))),
+            Some(_) => out.numbers.extend(rows.iter().map(number)),
+        }
+        true
+    }
+
+    /// As [`Self::decode_cells`], for scattered rows.
+    pub fn pick_cells(
+        &self,
+        rows: &[usize],
+        read_key: impl Fn(usize, &mut Vec<u8>),
+        out: &mut Decoded,
+    ) {
+        self.pick_presence(rows, &mut out.present);
+        out.cells.clear();
+        self.append_each(rows.iter().copied(), read_key, &mut out.cells);
+    }
+
+    fn pick_presence(&self, rows: &[usize], present: &mut Vec<bool>) {
+        present.clear();
+        if self.present.is_some() || matches!(self.values, Values::None) {
+            present.extend(rows.iter().map(|row| !self.is_null(*row)));
+        }
+    }
+
+    fn append_each(
+        &self,
+        rows: impl Iterator<Item = usize>,
+        read_key: impl Fn(usize, &mut Vec<u8>),
+        out: &mut Cells,
+    ) {
         let mut buffer = Vec::new();
         for row in rows {
             let buffer = &mut buffer;
@@ -218,7 +260,7 @@ impl Column {
                 read_key(row, buffer);
                 buffer
             };
-            out.cells.push_with(|cell| _ = self.append(row, key, cell));
+            out.push_with(|cell| _ = self.append(row, key, cell));
         }
     }
 

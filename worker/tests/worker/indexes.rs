@@ -252,6 +252,7 @@ async fn scans_give_the_columns_that_are_asked_for() {
         let is_table = access == AccessPath::Table;
         let piece = |(at, p): (usize, &catalog::objects::Partition)| ScanPiece {
             partition: PartitionRef { id: p.id, epoch: p.epoch, shard: p.shard },
+            is_of_whole: false,
             lo: if is_table { p.lower.clone() } else { Bytes::new() },
             hi: if is_table {
                 map.partitions.get(at + 1).map(|next| next.lower.clone())
@@ -272,6 +273,8 @@ async fn scans_give_the_columns_that_are_asked_for() {
             merge: Vec::new(),
             limit,
             bounds: Vec::new(),
+            size: batch::scan::TableSize::Small,
+            join_keys: Vec::new(),
         };
         let fields = [("v", DataType::UInt64), ("n", DataType::Int32), ("k", DataType::Binary)];
         let schema =

@@ -42,6 +42,7 @@ fn spec(cluster: &Cluster, table: &TestTable) -> ScanSpec {
             partition: PartitionRef { id: owner.id, epoch: owner.epoch, shard: owner.shard },
             lo: range.lo,
             hi: range.hi,
+            is_of_whole: false,
         }
     };
     ScanSpec {
@@ -56,6 +57,8 @@ fn spec(cluster: &Cluster, table: &TestTable) -> ScanSpec {
         merge: Vec::new(),
         limit: None,
         bounds: Vec::new(),
+        size: batch::scan::TableSize::Small,
+        join_keys: Vec::new(),
     }
 }
 

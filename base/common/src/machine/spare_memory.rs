@@ -53,6 +53,11 @@ impl Spare {
         self.lent.load(Ordering::Relaxed) > self.offered.load(Ordering::Relaxed)
     }
 
+    /// How much may be lent at the moment.
+    pub fn offered(&self) -> usize {
+        self.offered.load(Ordering::Relaxed)
+    }
+
     /// Whether so much more was lent.
     pub fn borrow(&self, bytes: usize) -> bool {
         let more = |lent: usize| {

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::error::Report;
+use openraft::Instant as _;
 
 use super::Replica;
+use crate::clock::Instant;
 use crate::raft::LogId;
 use crate::rebuild::{Fetched, Outgoing};
 
@@ -28,7 +30,9 @@ impl Replica {
         // No later entry is purged while `incoming` is held.
         let needed = self.machine.durable();
         let fetched =
-            Fetched::fetch(store, transport, self.stored(), needed, source, memory_bytes).await?;
+            Fetched::fetch(store, transport, self.stored(), needed, source, memory_bytes).await;
+        *self.received.lock() = Some(Instant::now());
+        let fetched = fetched?;
         self.stop.cancel();
         Ok(fetched)
     }
@@ -39,12 +43,13 @@ impl Replica {
         transfer: u64,
         number: u64,
         needed: Option<LogId>,
+        held: &[u8],
     ) -> Result<Option<Bytes>, Report> {
         let mut outgoing = self.outgoing.lock().await;
         let current = match outgoing.take_if(|known| known.expects(transfer, number)) {
             Some(known) => known,
             None if number == 0 && outgoing.is_none() => {
-                Outgoing::begin(self.machine.require_engine()?, transfer, needed).await?
+                Outgoing::begin(self.machine.require_engine()?, transfer, needed, held).await?
             }
             None => return Err(Report::internal("this copy is busy with another snapshot")),
         };

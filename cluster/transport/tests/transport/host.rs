@@ -119,6 +119,7 @@ impl HostApi for FakeHost {
                 has_data: true,
                 damage: None,
                 obstacle: None,
+                pending_merges: None,
                 closed: None,
                 members: Vec::new(),
                 problem: None,

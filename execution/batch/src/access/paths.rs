@@ -184,7 +184,7 @@ pub fn pieces(map: &PartitionMap, bounds: &Bounds, ranges: &[KeyRange]) -> Vec<G
             add(
                 &mut groups,
                 partition.group,
-                ScanPiece { partition: partition_ref(partition), lo: part.lo, hi: part.hi },
+                ScanPiece::new(partition_ref(partition), part.lo, part.hi),
             );
         }
     }

@@ -21,6 +21,7 @@ use partition::bounds::Bounds;
 use rpc::worker_api::ReadAt;
 
 use crate::access::constraints::Constraints;
+use crate::access::division::{Division, divide};
 use crate::access::paths::{self, Access};
 use crate::access::{bounds, partition_pruning};
 use crate::context::StatementContext;
@@ -28,7 +29,10 @@ use crate::distributed::layout::{Layout, streams};
 use crate::distributed::scatter::ScatterExec;
 use crate::errors::raise;
 use crate::exec::scan::{BucketOrder, ScanExec};
-use crate::scan::{AccessPath, MergeColumn, ScanBounds, ScanColumn, ScanSpec};
+use crate::scan::{
+    AccessPath, MergeColumn, ScanBounds, ScanColumn, ScanPiece, ScanSpec, TableSize,
+};
+use crate::statistics::PlanStatistics;
 
 /// A table in a plan.
 #[derive(Debug)]
@@ -131,25 +135,38 @@ impl TableProvider for PartitaTable {
         }
         let limit = if filters.is_empty() { limit } else { None };
         let is_upgraded = statement.catalog.is_upgraded();
-        let rows = (limit, if is_upgraded { self.bounds(&constraints) } else { Vec::new() });
-        if let Some((retired, map)) = retired_layout(&statement, &table).map_err(raise)? {
-            if columns.contains(&ScanColumn::RowKey) {
+        let planned = PlanStatistics::of(state.config_options())?;
+        let streams = planned.all.streams(&statement, &table);
+        // A count of sieved rows would reveal the values that a policy or a view hides.
+        let hides = planned.has_barriers || statement.catalog.row_security(self.oid).is_enabled;
+        let size = match planned.joins.large_rows {
+            _ if streams == 1 || hides => TableSize::Small,
+            0 => TableSize::Huge,
+            _ => TableSize::Large,
+        };
+        let rows = (limit, if is_upgraded { self.bounds(&constraints) } else { Vec::new() }, size);
+        let (table, map, bounds) = match retired_layout(&statement, &table).map_err(raise)? {
+            Some(_) if columns.contains(&ScanColumn::RowKey) => {
                 return Err(raise(repartitioned(&table.name)));
             }
-            let bounds = Bounds::new(
-                map.partitions.iter().skip(1).map(|partition| partition.lower.clone()).collect(),
-            );
-            let access =
-                paths::by_table_key(&retired, (&map, &bounds), &constraints).map_err(raise)?;
-            return Ok(plan(&statement, (&retired, &map), access, columns, schema, rows));
-        }
-        let (map, bounds) = statement
-            .catalog
-            .partition_map(table.storage)
-            .zip(statement.catalog.bounds(table.storage))
-            .ok_or_else(|| DataFusionError::Internal("a relation without a map".into()))?;
+            Some((retired, map)) => {
+                let lowers = map.partitions.iter().skip(1).map(|it| it.lower.clone()).collect();
+                (retired, Arc::new(map), Arc::new(Bounds::new(lowers)))
+            }
+            None => {
+                let (map, bounds) = statement
+                    .catalog
+                    .partition_map(table.storage)
+                    .zip(statement.catalog.bounds(table.storage))
+                    .ok_or_else(|| DataFusionError::Internal("a relation without a map".into()))?;
+                (table, map, bounds)
+            }
+        };
         let access = paths::by_table_key(&table, (&map, &bounds), &constraints).map_err(raise)?;
-        Ok(plan(&statement, (&table, &map), access, columns, schema, rows))
+        let streams = Some(if limit.is_some() { 1 } else { streams }).filter(|_| planned.divides);
+        let stored = (&*table, &*map, &*bounds);
+        let division = divide((&statement, planned), stored, &access.groups, streams).await;
+        Ok(plan(&statement, stored, (access, division), columns, schema, rows))
     }
 }
 
@@ -194,20 +211,20 @@ pub fn repartitioned(table: &str) -> Report {
 
 fn plan(
     statement: &Arc<StatementContext>,
-    (table, map): (&Arc<Table>, &PartitionMap),
-    path: Access,
+    (table, map, partitions): (&Table, &PartitionMap, &Bounds),
+    (path, division): (Access, Division),
     columns: Vec<ScanColumn>,
     schema: SchemaRef,
-    (limit, bounds): (Option<usize>, Vec<ScanBounds>),
+    (limit, bounds, size): (Option<usize>, Vec<ScanBounds>, TableSize),
 ) -> Arc<dyn ExecutionPlan> {
     count_scan(statement, table, &path);
     let route = Arc::new(path.route);
-    let (slots, targets, streams) = streams(&path.groups, map);
+    let (slots, targets, streams) = streams(&path.groups, (map, partitions), &division.cuts);
     if streams.is_empty() {
         return Arc::new(EmptyExec::new(schema));
     }
     let positions = (slots.into(), targets.into());
-    let layout = Layout::of_scan(table, map, &columns);
+    let layout = Layout::of_scan(table, map, &columns).filter(|_| division.follows_layout);
     let spec = ScanSpec {
         table: table.oid,
         storage: table.storage,
@@ -220,6 +237,8 @@ fn plan(
         merge: Vec::new(),
         limit,
         bounds,
+        size,
+        join_keys: Vec::new(),
     };
 
     let columns = key_order(&table.partitioning, table, &spec);
@@ -247,12 +266,7 @@ fn count_scan(statement: &StatementContext, table: &Table, access: &Access) {
         || access.groups.iter().flat_map(|group| &group.pieces),
         statement.catalog.bounds(table.storage),
     );
-    let is_whole = |piece: &crate::scan::ScanPiece| {
-        bounds
-            .as_ref()
-            .map(|bounds| bounds.range(bounds.route(&piece.lo)))
-            .is_some_and(|own| own.lo == piece.lo && own.hi == piece.hi)
-    };
+    let is_whole = |piece: &ScanPiece| bounds.as_ref().is_some_and(|it| piece.is_all_of(it));
     let kind = if pieces().all(is_whole) { Use::Scan } else { Use::Key };
     tally::count(table.oid.0, kind, 1, 0);
     tally::touch(pieces().map(|piece| piece.partition.id.0));

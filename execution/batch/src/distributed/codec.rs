@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::exec::scan::ScanExec;
 use crate::exec::yielding::{with_checkpoints, without_checkpoints};
-use crate::scan::ScanSpec;
+use crate::scan::{ScanSpec, TableSize};
 
 /// A plan as bytes.
 pub fn encode(plan: &Arc<dyn ExecutionPlan>) -> Result<Bytes> {
@@ -48,6 +48,9 @@ struct EncodedScan {
     spec: ScanSpec,
     /// Names of the output columns.
     names: Vec<String>,
+    /// A worker before protocol 17 cannot read it.
+    #[serde(default, skip_serializing_if = "TableSize::is_small")]
+    size: TableSize,
 }
 
 #[derive(Debug)]
@@ -73,7 +76,7 @@ impl PhysicalExtensionCodec for PlanCodec {
             .spec
             .schema(&scan.names)
             .ok_or_else(|| DataFusionError::Internal("a scan has columns without a type".into()))?;
-        Ok(Arc::new(ScanExec::new(Arc::new(scan.spec), schema)))
+        Ok(Arc::new(ScanExec::new(Arc::new(ScanSpec { size: scan.size, ..scan.spec }), schema)))
     }
 
     fn try_encode(
@@ -91,7 +94,8 @@ impl PhysicalExtensionCodec for PlanCodec {
             DataFusionError::NotImplemented(format!("sending the operator {}", node.name()))
         })?;
         let names = node.schema().fields().iter().map(|field| field.name().clone()).collect();
-        let scan = EncodedScan { spec: ScanSpec::clone(scan.spec()), names };
+        let scan =
+            EncodedScan { spec: ScanSpec::clone(scan.spec()), names, size: scan.spec().size };
         buf.extend(rmp_serde::to_vec(&scan).map_err(|e| DataFusionError::External(Box::new(e)))?);
         Ok(())
     }

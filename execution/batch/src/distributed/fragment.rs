@@ -12,6 +12,7 @@ use functions::context::SessionSettings;
 use futures::StreamExt;
 use rpc::worker_api::{Answer, BatchStream, FragmentPlan, FragmentRequest};
 
+use crate::distributed::join_keys::pass_join_keys;
 use crate::distributed::scatter::LocalFragment;
 use crate::distributed::{codec, shares};
 use crate::errors::report;
@@ -63,7 +64,8 @@ pub fn run(request: FragmentRequest, source: Arc<dyn ScanSource>) -> Answer<Batc
 fn decoded(plan: &FragmentPlan, context: &TaskContext) -> Answer<Arc<dyn ExecutionPlan>> {
     match plan {
         FragmentPlan::Encoded(bytes) => {
-            codec::decode(bytes, context).and_then(limit_batches).map_err(|e| report(&e))
+            let plan = codec::decode(bytes, context).and_then(pass_join_keys);
+            plan.and_then(limit_batches).map_err(|e| report(&e))
         }
         FragmentPlan::Local(plan) => {
             match (plan.as_ref() as &dyn Any).downcast_ref::<LocalFragment>() {

@@ -1,10 +1,11 @@
 //! How the streams of a scatter follow the partitions of a table.
 //!
 //! A table's partitions are assigned to streams in one way, whatever a statement reads of them: a
-//! partition's position on its group decides its stream. Two hash tables with the same
-//! partition-key types, the same ranges and the same groups (`Layout::is_joined_with`) so keep
-//! equal partition-column values in the same stream, and joins and groups by these columns need
-//! nothing from another stream.
+//! partition's position on its group decides a row's stream, or in a large plan its bucket. Two
+//! hash tables with the same partition-key types, the same ranges and the same groups
+//! (`Layout::is_joined_with`) so keep equal partition-column values in the same stream, and joins
+//! and groups by these columns need nothing from another stream. A scan that is divided in another
+//! way has no layout.
 
 use crate::distributed::exchange::ExchangeExec;
 use datafusion::physical_expr::PhysicalExpr;
@@ -22,7 +23,9 @@ use catalog::state::CatalogState;
 use common::ids::GroupId;
 use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::joins::utils::JoinOnRef;
+use partition::bounds::Bounds;
 use partition::key::KeyColumn;
+use partition::range::KeyRange;
 
 use crate::access::paths::GroupPieces;
 use crate::distributed::scatter::Target;
@@ -132,12 +135,19 @@ impl Layout {
     }
 }
 
+/// For some groups, the first key of each stream but the first, in ascending order.
+pub(crate) type Cuts = BTreeMap<GroupId, Vec<Bytes>>;
+
+/// For each stream: where it runs, the partitions that it reads, and its pieces.
+pub(crate) type Streams = (Vec<Slot>, Vec<Target>, Vec<Vec<ScanPiece>>);
+
 /// Deals each group's pieces to streams, which run at the same time: at most one for each core. The
-/// pieces of one stream are in key order.
-pub fn streams(
+/// pieces of one stream are in key order. A group without cuts gives whole pieces to its streams.
+pub(crate) fn streams(
     groups: &[GroupPieces],
-    map: &PartitionMap,
-) -> (Vec<Slot>, Vec<Target>, Vec<Vec<ScanPiece>>) {
+    (map, bounds): (&PartitionMap, &Bounds),
+    cuts: &Cuts,
+) -> Streams {
     let streams_max = crate::memory::streams_max();
     let mut positions = BTreeMap::new();
     let mut counts: BTreeMap<GroupId, usize> = BTreeMap::new();
@@ -150,6 +160,12 @@ pub fn streams(
     for GroupPieces { group, pieces } in groups {
         let count = counts.get(group).copied().unwrap_or(1).min(streams_max).max(1);
         for piece in pieces {
+            if let Some(cuts) = cuts.get(group) {
+                for (stream, part) in parts(piece, bounds, cuts) {
+                    assigned.entry((*group, stream)).or_default().push(part);
+                }
+                continue;
+            }
             let position = positions.get(&piece.partition.id).copied().unwrap_or(0);
             assigned.entry((*group, position % count)).or_default().push(piece.clone());
         }
@@ -162,6 +178,23 @@ pub fn streams(
         streams.push(pieces);
     }
     (slots, targets, streams)
+}
+
+/// The parts of a piece between some cuts, each with the number of its stream.
+fn parts<'a>(
+    piece: &'a ScanPiece,
+    bounds: &Bounds,
+    cuts: &'a [Bytes],
+) -> impl Iterator<Item = (usize, ScanPiece)> + use<'a> {
+    let whole = KeyRange { lo: piece.lo.clone(), hi: piece.hi.clone() };
+    let is_of_whole = piece.is_all_of(bounds);
+    let first = cuts.partition_point(|cut| *cut <= piece.lo);
+    let last = cuts.partition_point(|cut| piece.hi.as_ref().is_none_or(|hi| cut < hi)).max(first);
+    (first..=last).map(move |stream| {
+        let lo = stream.checked_sub(1).map_or_else(Bytes::new, |before| cuts[before].clone());
+        let KeyRange { lo, hi } = whole.intersect(&KeyRange { lo, hi: cuts.get(stream).cloned() });
+        (stream, ScanPiece { partition: piece.partition, lo, hi, is_of_whole })
+    })
 }
 
 /// The fragment with its scans' streams in the order of `wanted`; a slot that it does not have

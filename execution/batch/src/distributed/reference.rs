@@ -51,9 +51,8 @@ pub(super) fn copied(
         let Some(scan) = node.downcast_ref::<ScanExec>() else { return Ok(Transformed::no(node)) };
         // The filters above say again what the ranges have said.
         let first = scan.spec().streams.iter().flatten().take(1);
-        let whole: Vec<_> = first
-            .map(|piece| ScanPiece { partition: piece.partition, lo: Default::default(), hi: None })
-            .collect();
+        let whole: Vec<_> =
+            first.map(|piece| ScanPiece::new(piece.partition, Default::default(), None)).collect();
         let spec = ScanSpec {
             access: access.clone(),
             streams: vec![whole; streams],

@@ -35,6 +35,7 @@ use rpc::worker_api::{Answer, FragmentPlan, FragmentRequest, LocalPlan, Partitio
 use crate::access::paths::Route;
 use crate::context::StatementContext;
 use crate::distributed::codec;
+use crate::distributed::join_keys::pass_join_keys;
 use crate::distributed::layout::{Layout, Slot, in_slots};
 use crate::errors::{raise, report};
 use crate::exec::batch_limits::limit_batches;
@@ -224,7 +225,7 @@ impl ScatterExec {
         if let Some(plan) = self.local.get() {
             return Ok(Arc::clone(plan));
         }
-        let plan = limit_batches(Arc::clone(&self.fragment))?;
+        let plan = limit_batches(pass_join_keys(Arc::clone(&self.fragment))?)?;
         Ok(Arc::clone(self.local.get_or_init(|| plan)))
     }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use arrow::datatypes::SchemaRef;
+use common::types::Scalar;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
@@ -18,7 +19,8 @@ use partition::hash::bucket_ranges;
 use partition::range::KeyRange;
 use rpc::worker_api::{ReadContext, RowsRead};
 
-use crate::scan::{MergeColumn, ScanPiece, ScanSource, ScanSpec};
+use crate::scan::keys::{Collection, JoinKeys};
+use crate::scan::{AccessPath, MergeColumn, ScanColumn, ScanPiece, ScanSource, ScanSpec};
 
 /// What a fragment finds on its worker, as an extension of the task's session config.
 #[derive(Clone, Debug)]
@@ -124,6 +126,22 @@ impl ScanExec {
         Some(self.with_spec(spec, order))
     }
 
+    /// The same, which may leave out the rows whose value in a column is none of some keys; `None`
+    /// if it cannot, or would gain too little.
+    pub(crate) fn with_join_keys(&self, column: usize, keys: &Arc<Collection>) -> Option<Self> {
+        let ScanColumn::Stored(column) = *self.spec.columns.get(column)? else { return None };
+        let ty = self.spec.row_types.get(column)?;
+        let is_integer = !ty.is_array
+            && matches!(ty.scalar, Scalar::Int2 | Scalar::Int4 | Scalar::Int8 | Scalar::Date);
+        (is_integer && !self.spec.size.is_small() && self.spec.access == AccessPath::Table).then(
+            || {
+                let mut spec = ScanSpec::clone(&self.spec);
+                spec.join_keys.push(JoinKeys { column, collection: Arc::clone(keys) });
+                self.with_spec(spec, self.order.clone())
+            },
+        )
+    }
+
     /// What it reads.
     pub fn spec(&self) -> &Arc<ScanSpec> {
         &self.spec
@@ -137,9 +155,7 @@ impl BucketOrder {
         let parts = bucket_ranges(self.buckets)
             .map(|range| range.intersect(&whole))
             .filter(|part| !part.is_empty());
-        parts
-            .map(|part| ScanPiece { partition: piece.partition, lo: part.lo, hi: part.hi })
-            .collect()
+        parts.map(|part| ScanPiece::new(piece.partition, part.lo, part.hi)).collect()
     }
 }
 

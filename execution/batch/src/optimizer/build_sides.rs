@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use datafusion::common::JoinType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
@@ -18,6 +19,8 @@ use crate::statistics::estimates::Estimator;
 const SMALL_ROWS: f64 = 10_000.0;
 /// The estimates must differ so many times.
 const CLEARLY: f64 = 2.0;
+/// Wide rows count so many times at most, since each row of a hash table costs time too.
+const WIDER_MAX: f64 = 3.0;
 
 /// See the module.
 #[derive(Debug)]
@@ -37,8 +40,14 @@ impl PhysicalOptimizerRule for BuildSmallerSides {
                 return Ok(Transformed::no(node));
             };
             let left = estimator.rows(join.left()).filter(|left| *left >= SMALL_ROWS);
+            // The other side of a semi join often has only its keys, and so takes less memory.
+            let columns = |side: &Arc<dyn ExecutionPlan>| match join.join_type() {
+                JoinType::LeftSemi => side.schema().fields().len().max(1) as f64,
+                _ => 1.0,
+            };
+            let wider = (columns(join.left()) / columns(join.right())).clamp(1.0, WIDER_MAX);
             if left.is_some_and(|left| {
-                estimator.rows(join.right()).is_some_and(|right| right * CLEARLY < left)
+                estimator.rows(join.right()).is_some_and(|right| right * CLEARLY < left * wider)
             }) {
                 return join.swap_inputs(*join.partition_mode()).map(Transformed::yes);
             }

@@ -22,6 +22,7 @@ use datafusion::physical_optimizer::ensure_coop::EnsureCooperative;
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 
 use crate::distributed::checkpoints::AddCheckpoints;
+use crate::distributed::join_keys::PassJoinKeys;
 use crate::distributed::pushdown::{Colocate, PushIntoScatter};
 use crate::exec::batch_limits::LimitBatches;
 use crate::exec::gather::GatherUnions;
@@ -109,6 +110,7 @@ pub(crate) fn placement() -> Vec<PhysicalRule> {
         Arc::new(EnsureCooperative::new()),
         Arc::new(GatherUnions),
         Arc::new(AddCheckpoints),
+        Arc::new(PassJoinKeys),
         Arc::new(LimitBatches),
     ]
 }

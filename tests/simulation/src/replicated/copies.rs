@@ -69,7 +69,9 @@ pub(super) fn are_level(cluster: &Cluster) -> Result<Level, String> {
         {
             let engine =
                 replica.engine().ok_or_else(|| format!("replica {} has no data", replica.key()))?;
-            engine.scrub(storage::ScrubPosition::default(), usize::MAX);
+            engine
+                .scrub(storage::ScrubPosition::default(), usize::MAX)
+                .map_err(|error| error.to_string())?;
             if let Some(damage) = replica.damage() {
                 return Err(format!("replica {} stays damaged: {damage}", replica.key()));
             }

@@ -105,13 +105,16 @@ impl BaseFiles {
         self.directory.join(format!("{shard}-{id}.table"))
     }
 
+    /// The table file that has this name, if any.
+    pub(crate) fn table_of(name: &str) -> Option<(ShardId, FileId)> {
+        let (shard, id) = name.strip_suffix(".table")?.split_once('-')?;
+        Some((ShardId(shard.parse().ok()?), FileId(u128::from_str_radix(id, 16).ok()?)))
+    }
+
     /// The table files that are in the directory.
     pub(crate) fn list_tables(&self) -> Result<Vec<(ShardId, FileId)>, StorageError> {
-        let parse = |name: &String| {
-            let (shard, id) = name.strip_suffix(".table")?.split_once('-')?;
-            Some((ShardId(shard.parse().ok()?), FileId(u128::from_str_radix(id, 16).ok()?)))
-        };
-        Ok(directory::list(&*self.disk, &self.directory)?.iter().filter_map(parse).collect())
+        let names = directory::list(&*self.disk, &self.directory)?;
+        Ok(names.iter().filter_map(|name| Self::table_of(name)).collect())
     }
 
     pub(crate) fn discard_tables(&self, tables: impl Iterator<Item = (ShardId, FileId)>) {

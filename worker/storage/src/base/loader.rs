@@ -7,6 +7,7 @@ use bytes::Bytes;
 use common::ids::RelationId;
 use table_files::{File, FileId, Runs, Stamp, Version};
 
+use super::table_file::Arriving;
 use super::{BaseState, Edit, Manifest, NewFile, RunWriter, TableFiles};
 use crate::error::StorageError;
 use crate::shapes;
@@ -25,6 +26,7 @@ pub(crate) struct Loader {
     writing: Option<(RelationId, RunWriter)>,
     /// The files of the next runs.
     files: HashMap<FileId, Arc<File>>,
+    arriving: Arriving,
 }
 
 impl std::fmt::Debug for Loader {
@@ -45,6 +47,7 @@ impl Loader {
             shapes: HashMap::new(),
             writing: None,
             files: HashMap::new(),
+            arriving: Arriving::default(),
         }
     }
 
@@ -84,12 +87,35 @@ impl Loader {
         self.add(relation, runs)
     }
 
-    /// Adds a table file that [`Self::add_runs`] will name.
-    pub(crate) fn add_file(&mut self, id: FileId, contents: Vec<u8>) -> Result<(), StorageError> {
-        let new = self.manifest.tables.store(id, vec![contents])?;
-        self.files.insert(id, Arc::clone(&new.file));
-        self.add_new(new);
+    /// Adds the next piece of a table file.
+    pub(crate) fn add_piece(&mut self, id: FileId, piece: &[u8]) -> Result<(), StorageError> {
+        self.arriving.add(&self.manifest.tables, id, piece)
+    }
+
+    /// Ends the file whose pieces have come. [`Self::add_runs`] will name it.
+    pub(crate) fn end_file(&mut self, id: FileId) -> Result<(), StorageError> {
+        let new = std::mem::take(&mut self.arriving).finish(&self.manifest.tables, id)?;
+        self.add_file(new);
         Ok(())
+    }
+
+    /// The same for a file that is on the disk already. One that is not intact is removed.
+    pub(crate) fn add_held_file(&mut self, id: FileId, len: u64) -> Result<(), StorageError> {
+        let tables = &self.manifest.tables;
+        let verified = tables.adopt(id, len).and_then(|new| {
+            new.file.verify().map_err(|error| tables.error(error))?;
+            Ok(new)
+        });
+        if verified.as_ref().is_err_and(StorageError::is_unreadable) {
+            tables.discard(id);
+        }
+        self.add_file(verified?);
+        Ok(())
+    }
+
+    fn add_file(&mut self, new: NewFile) {
+        self.files.insert(new.file.id(), Arc::clone(&new.file));
+        self.add_new(new);
     }
 
     /// Adds the stored runs of a relation, whose files have come since the last such call.

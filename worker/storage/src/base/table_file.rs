@@ -153,11 +153,28 @@ impl TableFiles {
         Ok((file.map_err(|error| self.error(error))?, on_disk))
     }
 
+    fn is_small(&self, len: usize) -> bool {
+        len < SMALL_BYTES.min(self.files.file_bytes() / 2)
+    }
+
+    /// Makes a file durable that has been written at its path. It stays there if it is dropped.
+    pub(super) fn adopt(&self, id: FileId, len: u64) -> Result<NewFile, StorageError> {
+        let on_disk = self.on_disk(id);
+        on_disk.open(len)?;
+        on_disk.handle()?.sync_data().map_err(StorageError::io("sync", &on_disk.path))?;
+        let file = File::open(id, len, Place::Disk(on_disk), &self.files.pages);
+        Ok(NewFile {
+            file: file.map_err(|error| self.error(error))?,
+            contents: None,
+            unnamed: None,
+        })
+    }
+
     /// Stores a file that comes in pieces. A large one is durable on return, apart from its name.
     pub(crate) fn store(&self, id: FileId, pieces: Vec<Vec<u8>>) -> Result<NewFile, StorageError> {
         let len: usize = pieces.iter().map(Vec::len).sum();
         let failed = |error| self.error(error);
-        if len < SMALL_BYTES.min(self.files.file_bytes() / 2) {
+        if self.is_small(len) {
             let contents = Bytes::from(pieces.concat());
             let parsed = File::open(id, len as u64, contents.clone(), &self.files.pages);
             let (file, _) =
@@ -208,11 +225,48 @@ impl TableFiles {
                 StorageError::malformed(&self.store.path, error.to_string())
             }
         };
-        // A sector that cannot be read is damage too.
-        if error.is_damage() || matches!(error, StorageError::Io { action: "read", .. }) {
+        if error.is_unreadable() {
             self.files.damage.get_or_init(|| error.to_string());
         }
         error
+    }
+}
+
+/// A table file of a snapshot. Its pieces go to the disk as they come, unless it is small.
+#[derive(Default)]
+pub(super) struct Arriving {
+    unwritten: Vec<u8>,
+    written: u64,
+    handle: Option<Arc<dyn DiskFile>>,
+}
+
+impl Arriving {
+    pub(super) fn add(
+        &mut self,
+        tables: &TableFiles,
+        id: FileId,
+        piece: &[u8],
+    ) -> Result<(), StorageError> {
+        if self.handle.is_none() && tables.is_small(self.unwritten.len() + piece.len()) {
+            self.unwritten.extend_from_slice(piece);
+            return Ok(());
+        }
+        let path = tables.path(id);
+        let create = || tables.files.disk.create(&path).map_err(StorageError::io("create", &path));
+        let handle = self.handle.take().map_or_else(create, Ok)?;
+        for bytes in [&std::mem::take(&mut self.unwritten), piece] {
+            handle.write_at(bytes, self.written).map_err(StorageError::io("write", &path))?;
+            self.written += bytes.len() as u64;
+        }
+        // The syncs of commits would wait behind that of a whole file.
+        self.handle.insert(handle).sync_data().map_err(StorageError::io("sync", &path))
+    }
+
+    pub(super) fn finish(self, tables: &TableFiles, id: FileId) -> Result<NewFile, StorageError> {
+        match self.handle {
+            Some(_) => tables.adopt(id, self.written),
+            None => tables.store(id, vec![self.unwritten]),
+        }
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use common::error::SqlError;
 use common::ids::RelationId;
+use common::sqlstate::SqlState;
 use table_files::{FileId, KeySpan};
 
 use super::Engine;
@@ -13,6 +15,9 @@ use crate::error::StorageError;
 /// The file with the position of a scrub that is under way.
 const SCRUB: &str = "SCRUB";
 const SCRUB_MAGIC: [u8; 4] = *b"PSC\x01";
+
+/// A damaged file counts as so large at least, so that a step logs few of them.
+const DAMAGE_BYTES_MIN: u64 = 1 << 20;
 
 /// How far a scrub has come. It holds no file, so a scrub may take any time. It goes through the
 /// files of a relation by their ids, and may leave out those that are written meanwhile.
@@ -45,20 +50,25 @@ impl Engine {
     }
 
     /// Reads about so many bytes of the table files. Returns where to go on, if anywhere. A file
-    /// that cannot be read is logged and [remembered](Self::damage), and the next one follows.
-    pub fn scrub(&self, mut from: ScrubPosition, bytes: usize) -> Option<ScrubPosition> {
+    /// that cannot be read is logged and [remembered](Self::damage), and the next one follows. A
+    /// step fails only for lack of descriptors, and can then be repeated.
+    pub fn scrub(
+        &self,
+        mut from: ScrubPosition,
+        bytes: usize,
+    ) -> Result<Option<ScrubPosition>, StorageError> {
         let mut budget = bytes as u64;
         while let Some(shard) = self.shared.shards.get(from.shard) {
             let base = shard.layers.load().base.clone();
             if let Some(base) = base {
-                from.next = verify_files(&base, from.next, &mut budget);
+                from.next = verify_files(&base, from.next, &mut budget)?;
             }
             if from.next.is_some() {
-                return Some(from);
+                return Ok(Some(from));
             }
             from.shard += 1;
         }
-        None
+        Ok(None)
     }
 
     /// Where the last scrub was interrupted; otherwise, or if that is unreadable, the beginning.
@@ -88,7 +98,7 @@ fn verify_files(
     base: &BaseView,
     from: Option<(RelationId, FileId, usize)>,
     budget: &mut u64,
-) -> Option<(RelationId, FileId, usize)> {
+) -> Result<Option<(RelationId, FileId, usize)>, StorageError> {
     let (first_relation, first_file, group) = from.unwrap_or((RelationId(0), FileId(0), 0));
     for (relation, runs) in base.relations.range(first_relation..) {
         let files = runs.slices(KeySpan::ALL).map(|slice| (slice.file.id().0, &slice.file));
@@ -96,17 +106,21 @@ fn verify_files(
         for (id, file) in files.filter(|(id, _)| *id >= first).collect::<BTreeMap<_, _>>() {
             let group = if id == first_file.0 { group } else { 0 };
             if *budget == 0 {
-                return Some((*relation, file.id(), group));
+                return Ok(Some((*relation, file.id(), group)));
             }
             match file.verify_from(group, budget).map_err(base.error()) {
-                Ok(Some(group)) => return Some((*relation, file.id(), group)),
+                Ok(Some(group)) => return Ok(Some((*relation, file.id(), group))),
                 Ok(None) => {}
+                Err(error) if error.sqlstate() == SqlState::INSUFFICIENT_RESOURCES => {
+                    return Err(error);
+                }
                 Err(error) => {
                     tracing::error!(%error, %relation, "a scrub could not read a table file");
-                    *budget = budget.saturating_sub(file.bytes());
+                    base.tables.files.damage.get_or_init(|| error.to_string());
+                    *budget = budget.saturating_sub(file.bytes().max(DAMAGE_BYTES_MIN));
                 }
             }
         }
     }
-    None
+    Ok(None)
 }

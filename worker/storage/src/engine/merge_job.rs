@@ -205,7 +205,7 @@ impl Shared {
         let _turn = self.has_thread.then(Turn::take);
         let filled =
             rewrite.fill(&mut writer.writer, retention).map_err(|it| writer.tables.error(it));
-        if filled.is_err() && self.bases.damage.get().is_some() {
+        if filled.as_ref().is_err_and(StorageError::is_unreadable) {
             rewrite.note_damage();
         }
         filled

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{LogPosition, RelationId, ShardId};
-use table_files::{Access, File, FileError, KeySpan, Runs};
+use table_files::{Access, File, FileError, FileId, KeySpan, Runs};
 
+use super::held::Held;
 use super::{CHUNK_BYTES, Chunk, Kind};
 use crate::base::{Manifest, Metadata, TableFiles};
 use crate::checkpoint_file::CheckpointState;
@@ -54,6 +55,8 @@ struct Files {
 
 enum Item {
     File(Arc<File>),
+    /// A file that the receiver has.
+    Omitted(FileId),
     Runs(RelationId, Vec<u8>),
 }
 
@@ -119,6 +122,31 @@ impl Export {
         });
     }
 
+    /// Whether it consists of table files, and not of single versions.
+    pub fn has_files(&self) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::Files(_)))
+    }
+
+    /// Leaves out the files that its receiver [has](super::Import::held). No chunk may have been
+    /// read yet.
+    pub fn omit(&mut self, held: &[u8]) {
+        let (held, mut omitted) = (Held::decode(held), Held::default());
+        for part in &mut self.parts {
+            let Part::Files(Files { tables, items, .. }) = part else { continue };
+            for item in items {
+                if let Item::File(file) = item
+                    && held.length(tables.store.shard, file.id()) == Some(file.bytes())
+                {
+                    omitted.add(tables.store.shard, file.id(), file.bytes());
+                    *item = Item::Omitted(file.id());
+                }
+            }
+        }
+        if let Some(Part::Ready(begin)) = self.parts.front_mut() {
+            begin.push(&[], &omitted.encode());
+        }
+    }
+
     /// A value of the metadata of shard 0, as the snapshot has it.
     pub fn metadata(&self, key: &[u8]) -> Option<&[u8]> {
         self.metadata.iter().find(|(known, _)| known == key).map(|(_, value)| value.as_slice())
@@ -169,6 +197,12 @@ impl Files {
         while let Some(item) = self.items.front().filter(|_| !chunk.is_full()) {
             match item {
                 Item::Runs(relation, runs) => chunk.push(&relation.0.to_be_bytes(), runs),
+                Item::Omitted(id) => {
+                    chunk.push(&id.0.to_be_bytes(), &[]);
+                    // The receiver verifies it, which is enough work for one chunk.
+                    self.items.pop_front();
+                    break;
+                }
                 Item::File(file) => {
                     let end = file.bytes().min(self.sent + CHUNK_BYTES as u64);
                     // The receiver takes a file at its end, by when all of it is verified.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use common::ids::{LogPosition, RelationId, ShardId};
 use table_files::FileId;
 
+use super::held::Held;
 use super::{Kind, Pairs, decode};
 use crate::base::{BaseFiles, BaseState, Loader};
 use crate::checkpoint_file::CheckpointState;
@@ -29,8 +30,8 @@ pub struct Import {
     /// The sequence number of each base that is complete.
     bases: BTreeMap<ShardId, u64>,
     loading: Option<(ShardId, Loader)>,
-    /// What has come of the next table file.
-    file: Vec<u8>,
+    /// The files of an earlier attempt that this one takes over.
+    omitted: Held,
     state: CheckpointState,
     /// The log's only segment, its first position and its end.
     segment: Arc<dyn DiskFile>,
@@ -42,20 +43,31 @@ pub struct Import {
 }
 
 impl Import {
-    /// Begins with the first chunk of a snapshot. Whatever was at that path is removed.
+    /// The table files that an interrupted import has left at a path, for [`super::Export::omit`].
+    pub fn held(disk: &Arc<dyn Disk>, path: &Path) -> Result<Bytes, StorageError> {
+        let mut held = Held::default();
+        for name in disk.list(&path.join(directory::BASE)).unwrap_or_default() {
+            let Some((shard, id)) = BaseFiles::table_of(&name) else { continue };
+            let file = path.join(directory::BASE).join(name);
+            let len = disk.open(&file).and_then(|file| file.len());
+            held.add(shard, id, len.map_err(StorageError::io("open", &file))?);
+        }
+        Ok(held.encode())
+    }
+
+    /// Begins with the first chunk of a snapshot. Whatever was at that path is removed, apart from
+    /// the files that the snapshot omits.
     pub fn begin(disk: Arc<dyn Disk>, path: &Path, first: &Bytes) -> Result<Self, StorageError> {
         let mut crc = 0;
         let begin = decode(first, &mut crc).filter(|(kind, ..)| *kind == Kind::Begin).and_then(
             |(_, _, pairs)| {
                 let (from, state) = pairs.first()?;
-                Some((LogPosition(number(from)?), CheckpointState::decode(state)?))
+                let omitted = pairs.get(1).map(|(_, list)| Held::decode(list)).unwrap_or_default();
+                Some((LogPosition(number(from)?), CheckpointState::decode(state)?, omitted))
             },
         );
-        let (log_start, state) = begin.ok_or_else(|| malformed(path))?;
-        disk.remove_dir(path).map_err(StorageError::io("remove", path))?;
-        for part in [path.join(directory::LOG), path.join(directory::BASE)] {
-            disk.create_dir(&part).map_err(StorageError::io("create", &part))?;
-        }
+        let (log_start, state, omitted) = begin.ok_or_else(|| malformed(path))?;
+        clear(&*disk, path, &omitted)?;
         let name = path.join(directory::LOG).join(segment_name(log_start.0));
         let segment = disk.create(&name).map_err(StorageError::io("create", &name))?;
         let identity = Identity::new(path, LogPosition(0));
@@ -68,7 +80,7 @@ impl Import {
             files,
             bases,
             loading: None,
-            file: Vec::new(),
+            omitted,
             state,
             segment,
             log_start,
@@ -116,10 +128,14 @@ impl Import {
         match (kind, key[..].try_into(), key[..].try_into()) {
             (Kind::Metadata, ..) => loader.add_metadata(key.clone(), value.clone()),
             (Kind::Versions, ..) => loader.add_version(key, value)?,
-            (_, Ok(id), _) if value.is_empty() => {
-                loader.add_file(FileId(u128::from_be_bytes(id)), std::mem::take(&mut self.file))?;
+            (_, Ok(id), _) => {
+                let id = FileId(u128::from_be_bytes(id));
+                match self.omitted.length(shard, id) {
+                    Some(len) => loader.add_held_file(id, len)?,
+                    None if value.is_empty() => loader.end_file(id)?,
+                    None => loader.add_piece(id, value)?,
+                }
             }
-            (_, Ok(_), _) => self.file.extend_from_slice(value),
             (_, _, Ok(relation)) => {
                 loader.add_runs(RelationId(u32::from_be_bytes(relation)), value)?
             }
@@ -184,6 +200,24 @@ impl Import {
         self.is_complete = true;
         Ok(())
     }
+}
+
+/// Leaves the folders of a directory, and no file but these table files.
+fn clear(disk: &dyn Disk, path: &Path, kept: &Held) -> Result<(), StorageError> {
+    let (log, base) = (path.join(directory::LOG), path.join(directory::BASE));
+    disk.create_dir(&base).map_err(StorageError::io("create", &base))?;
+    let is_kept = |name: &String| {
+        [directory::LOG, directory::BASE].contains(&name.as_str())
+            || BaseFiles::table_of(name).is_some_and(|(shard, id)| kept.length(shard, id).is_some())
+    };
+    for folder in [path, &base] {
+        for name in directory::list(disk, folder)?.into_iter().filter(|name| !is_kept(name)) {
+            let file = folder.join(name);
+            disk.remove(&file).map_err(StorageError::io("remove", &file))?;
+        }
+    }
+    disk.remove_dir(&log).map_err(StorageError::io("remove", &log))?;
+    disk.create_dir(&log).map_err(StorageError::io("create", &log))
 }
 
 fn number(bytes: &[u8]) -> Option<u64> {

@@ -7,6 +7,7 @@ use table_files::{Access, Fate, KeySpan, Runs, Slice, Stamp};
 
 use super::ScanRange;
 use super::columns::{BLOCK_BYTES, Until, corrupt};
+use super::sieve::Sieve;
 use crate::base::BaseView;
 use crate::column_cache::Contents;
 use crate::columns::{RowColumns, RowLayout};
@@ -29,13 +30,14 @@ pub(super) struct Read {
 }
 
 /// Reads the newest rows of the base, so many, or up to the first key whose newest version is
-/// undecided.
+/// undecided. It may leave out those that fail a test, and then looks at up to `examined_max`.
 pub(super) fn read(
     base: &BaseView,
     transactions: &TransactionTable,
     range: ScanRange<'_>,
-    rows_max: usize,
+    (rows_max, examined_max): (usize, usize),
     layout: &RowLayout,
+    mut sieve: Sieve<'_>,
 ) -> Result<Read, StorageError> {
     let (projection, none) = (layout.projection(), Runs::default());
     let cursor =
@@ -59,12 +61,12 @@ pub(super) fn read(
         last.1
     };
     let bytes_max = if rows_max < usize::MAX { BLOCK_BYTES } else { usize::MAX };
-    let mut versions = Vec::new();
+    let (mut versions, mut examined) = (Vec::new(), 0);
     while cursor.step().map_err(base.error())? {
         if decided.as_deref() == Some(cursor.key()) {
             continue;
         }
-        let is_full = rows.rows() >= rows_max || bytes >= bytes_max;
+        let is_full = rows.rows() >= rows_max || bytes >= bytes_max || examined >= examined_max;
         let at = match fate_of(cursor.stamp()) {
             Fate::Aborted => continue,
             Fate::Committed(at) if !is_full => at,
@@ -89,14 +91,15 @@ pub(super) fn read(
             };
             let plain = if rows.takes_columns() { cursor.plain_rows(take) } else { Ok(None) };
             let appended = match plain.map_err(base.error())? {
-                Some(plain) => rows.append_plain(&plain, &versions),
+                Some(plain) => rows.append_plain(&plain, sieve.pick(&plain), &versions),
                 None => {
                     let version = cursor.version().map_err(base.error())?;
                     rows.append(version.key, at, version.value.unwrap_or_default())
                 }
             };
             appended.map_err(|error| corrupt(base, &error))?;
-            bytes += (rows.stored_bytes() - start).max(versions.len() * row_bytes);
+            bytes += (rows.stored_bytes() - start).max((rows.rows() - first) * row_bytes);
+            examined += versions.len();
         }
         cursor.key().clone_into(decided.get_or_insert_default());
     }

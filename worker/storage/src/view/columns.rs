@@ -11,6 +11,10 @@
 //! not make blocks: it may never be repeated. Before each range, it passes over the keys that its
 //! [bounds](super::bounds) exclude.
 //!
+//! A scan whose columns would not stay in the cache is [passing](Progress::passing). It uses the
+//! blocks that are there, and keeps none of those that it makes. So these need only the rows that
+//! its [sieve](super::sieve) lets through.
+//!
 //! Keys take more time and memory than most columns. A block gets them only when a scan needs a
 //! part of it, or has rows of memtables to merge into it.
 
@@ -28,6 +32,7 @@ use super::bounds::next_within;
 use super::column_block::read;
 use super::merge::Merge;
 use super::scan;
+use super::sieve::{ColumnTest, Sieve};
 use super::{Layers, Reader, ScanEnd, ScanRange, View};
 use crate::base::BaseView;
 use crate::column_cache::{Contents, Found};
@@ -47,6 +52,9 @@ const FAILURES_MAX: u32 = 6;
 /// The part of a block's rows that a scan reads before it makes blocks, unless it says that it is
 /// wide.
 const NARROW_PART: usize = 8;
+
+/// A sieve looks at the rows of so many blocks at most to fill one.
+const SIEVED_BLOCKS_MAX: usize = 16;
 
 /// What a scan of columns finds next.
 #[derive(Debug)]
@@ -75,6 +83,8 @@ pub struct Progress {
     wanted_until: Vec<u8>,
     /// Whether the last block had rows in memtables. The next one is then read with its keys.
     has_merged: bool,
+    /// Of a passing scan: its tests, of which the first are those of the bounds.
+    tests: Option<Vec<ColumnTest>>,
 }
 
 impl Progress {
@@ -82,13 +92,19 @@ impl Progress {
     /// the first row on.
     pub fn new(wide: bool) -> Self {
         let (bounds, wanted_until) = (Arc::default(), Vec::new());
-        Self { wide, rows: 0, rows_left: 0, failures: 0, bounds, wanted_until, has_merged: false }
+        let (rows, rows_left, failures, has_merged, tests) = Default::default();
+        Self { wide, rows, rows_left, failures, bounds, wanted_until, has_merged, tests }
     }
 
     /// The same for a reader that needs only the rows within all these bounds. It may get others.
     #[must_use]
     pub fn within(self, bounds: Arc<[ColumnBounds]>) -> Self {
         Self { bounds, ..self }
+    }
+
+    /// Makes it keep no columns. From now on it may also leave out rows that fail these tests.
+    pub fn passing(&mut self, tests: impl Iterator<Item = ColumnTest>) {
+        self.tests = Some(self.bounds.iter().map(ColumnTest::within).chain(tests).collect());
     }
 
     /// How many rows came one by one.
@@ -203,7 +219,8 @@ impl ColumnScan<'_> {
         }
         match merged {
             None => Ok(self.by_rows(base, position)),
-            Some((_, 0)) => Ok(Step::At(end)),
+            // The reader of a sieve must get a chance to stop, even if no row passes.
+            Some((_, 0)) if self.progress.tests.is_none() => Ok(Step::At(end)),
             Some((columns, rows)) => {
                 let next = end.key().unwrap_or_default();
                 let flow = visit(Piece::Columns { columns, rows, next });
@@ -291,11 +308,14 @@ impl ColumnScan<'_> {
         base: &BaseView,
         position: &[u8],
     ) -> Result<Option<ScannedBlock>, StorageError> {
-        let block = match base.blocks.find(self.relation, position) {
-            Found::Block(block) => block,
+        let is_complete = |it: Arc<Contents>| it.lacking(self.layout).is_empty();
+        let block = match (base.blocks.find(self.relation, position), &self.progress.tests) {
+            (Found::Block(block), None) => block,
+            (Found::Block(block), _) if block.contents().is_some_and(is_complete) => block,
+            (_, Some(tests)) => return self.passing_block(base, position, tests),
             // A flush is about to write in new ones.
-            Found::Gap(_) if self.view.layers.frozen.is_some() => return Ok(None),
-            Found::Gap(next) => return self.new_block(base, position, next.as_deref()),
+            (Found::Gap(_), _) if self.view.layers.frozen.is_some() => return Ok(None),
+            (Found::Gap(next), _) => return self.new_block(base, position, next.as_deref()),
         };
         let (lo, end) = (block.lo.clone(), Until::of(block.hi.as_deref()));
         let contents = self.completed(base, (&lo, &end), block.contents(), self.layout)?;
@@ -317,7 +337,14 @@ impl ColumnScan<'_> {
         }
         let layout = layout.with_columns(lacking);
         let range = ScanRange { relation: self.relation, lo, hi: end.key(), reverse: false };
-        let read = read(base, &self.view.transactions, range, usize::MAX, &layout)?;
+        let read = read(
+            base,
+            &self.view.transactions,
+            range,
+            (usize::MAX, usize::MAX),
+            &layout,
+            Sieve::default(),
+        )?;
         let mut all = match there.as_deref() {
             // The same state of the base has the same rows.
             Some(there) if there.rows() == read.contents.rows() && read.is_clean => there.clone(),
@@ -349,31 +376,65 @@ impl ColumnScan<'_> {
         Ok(all.and_then(|all| all.column(&layout, RowColumn::Key)))
     }
 
-    /// Makes a block of the rows from a key on.
+    /// Makes a block of the rows from a key on, for the cache.
     fn new_block(
         &self,
         base: &BaseView,
         position: &[u8],
         next: Option<&[u8]>,
     ) -> Result<Option<ScannedBlock>, StorageError> {
-        let end = self.earlier(Until::of(next));
+        let (end, how) = (self.earlier(Until::of(next)), (self.progress.has_merged, usize::MAX));
+        let scanned = self.read_block(base, (position, end), how, Sieve::default())?;
+        Ok(scanned.inspect(|ScannedBlock { end, contents, .. }| {
+            if contents.rows() > base.blocks.block_rows() / KEPT_PART_MIN {
+                base.blocks.insert(self.relation, position, end.key(), contents);
+            }
+        }))
+    }
+
+    /// Makes a block that may lack the rows which fail a test. Its keys cannot be added later.
+    fn passing_block(
+        &self,
+        base: &BaseView,
+        position: &[u8],
+        tests: &[ColumnTest],
+    ) -> Result<Option<ScannedBlock>, StorageError> {
+        let rest = ScanRange { relation: self.relation, lo: position, hi: self.hi, reverse: false };
+        let mut memory = Merge::of_memory(&self.view.layers, rest)?;
+        let changed = (!memory.is_empty() && memory.next_key()?).then(|| memory.key());
+        let (rows, all) = (base.blocks.block_rows(), Until::of(self.hi));
+        // The rows before the next one of a memtable need no merging, and so no keys.
+        let (end, how) = match changed {
+            None => (all, (false, SIEVED_BLOCKS_MAX * rows)),
+            Some(key) if key > position => {
+                (Until::of(Some(key)), (false, SIEVED_BLOCKS_MAX * rows))
+            }
+            Some(_) => (all, (true, rows)),
+        };
+        self.read_block(base, (position, end), how, Sieve::new(tests))
+    }
+
+    fn read_block(
+        &self,
+        base: &BaseView,
+        (position, end): (&[u8], Until),
+        (with_keys, examined_max): (bool, usize),
+        sieve: Sieve<'_>,
+    ) -> Result<Option<ScannedBlock>, StorageError> {
         let range =
             ScanRange { relation: self.relation, lo: position, hi: end.key(), reverse: false };
-        let keys = self.progress.has_merged.then_some(RowColumn::Key);
+        let keys = with_keys.then_some(RowColumn::Key);
         let layout =
             self.layout.with_columns(self.layout.columns.iter().copied().chain(keys).collect());
-        let read = read(base, &self.view.transactions, range, base.blocks.block_rows(), &layout)?;
+        let limits = (base.blocks.block_rows(), examined_max);
+        let read = read(base, &self.view.transactions, range, limits, &layout, sieve)?;
         let end = read.end.unwrap_or(end);
         if end.key() == Some(position) {
             return Ok(None);
         }
         let mut contents = read.contents;
         contents.add(&layout, read.columns);
-        let contents = Arc::new(contents);
-        if contents.rows() > base.blocks.block_rows() / KEPT_PART_MIN {
-            base.blocks.insert(self.relation, position, end.key(), &contents);
-        }
-        Ok(Some(ScannedBlock { lo: Box::from(position), end, contents }))
+        Ok(Some(ScannedBlock { lo: Box::from(position), end, contents: Arc::new(contents) }))
     }
 
     /// The wanted columns of a part of a block, with the memtables' rows, and how many rows there

@@ -8,6 +8,7 @@ use table_files::{FileSummary, KeySpan, Sample, Slice};
 
 use super::merge::Merge;
 use super::{Outcome, ReadOutcome, Reader, ScanRange, View, scan};
+use crate::columns::RowLayout;
 use crate::error::StorageError;
 use crate::memtable::Changes;
 use crate::tree::{Position, Version};
@@ -66,6 +67,30 @@ impl View {
         let Some(base) = &self.layers.base else { return Ok(bytes) };
         let Some(runs) = base.runs(range.relation) else { return Ok(bytes) };
         Ok(bytes + runs.stored_bytes(range.keys()).map_err(base.error())?)
+    }
+
+    /// About which share of the column cache some columns of a range would take.
+    pub fn cache_share(
+        &self,
+        range: ScanRange<'_>,
+        layout: &RowLayout,
+    ) -> Result<f64, StorageError> {
+        let Some(base) = &self.layers.base else { return Ok(0.0) };
+        let Some(runs) = base.runs(range.relation) else { return Ok(0.0) };
+        let (versions, bytes) = runs.versions(range.keys()).map_err(base.error())?;
+        let row_bytes = layout.column_bytes(bytes / versions.max(1.0));
+        Ok(versions * row_bytes / base.blocks.capacity().max(1) as f64)
+    }
+
+    /// See [`table_files::Runs::stretches`].
+    pub fn stretches(
+        &self,
+        range: ScanRange<'_>,
+        grain: u64,
+    ) -> Result<Vec<(Vec<u8>, u64)>, StorageError> {
+        let Some(base) = &self.layers.base else { return Ok(Vec::new()) };
+        let Some(runs) = base.runs(range.relation) else { return Ok(Vec::new()) };
+        runs.stretches(range.keys(), grain).map_err(base.error())
     }
 
     /// Visits a sample of the committed rows of a range, in the order of their keys. It has each

@@ -48,7 +48,7 @@ pub(crate) fn row(key: u64, number: Option<u64>) -> Change {
     Change { relation: TABLE, key: key.to_be_bytes().to_vec().into(), value, before: None }
 }
 
-fn rows(engine: &Engine) -> BTreeMap<Bytes, Bytes> {
+pub(crate) fn rows(engine: &Engine) -> BTreeMap<Bytes, Bytes> {
     let (range, mut rows) =
         (ScanRange { relation: TABLE, lo: &[], hi: None, reverse: false }, BTreeMap::new());
     let mut visit = |key: &[u8], _, value: &[u8]| {
@@ -197,7 +197,7 @@ fn a_scrub_in_small_steps_finds_damage_in_any_file_and_no_snapshot_passes_it_on(
     engine.append(&[vec![(SHARD, shape())], write(1, changes)]).unwrap();
     engine.checkpoint().unwrap();
     let scrub = |engine: &Engine| {
-        let next = |from: &ScrubPosition| engine.scrub(*from, 1_000);
+        let next = |from: &ScrubPosition| engine.scrub(*from, 1_000).unwrap();
         std::iter::successors(Some(ScrubPosition::default()), next).count()
     };
     let steps = scrub(&engine);
@@ -221,6 +221,25 @@ fn a_scrub_in_small_steps_finds_damage_in_any_file_and_no_snapshot_passes_it_on(
 }
 
 #[test]
+fn a_scrub_reads_the_files_behind_a_damaged_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path(), 16 << 10);
+    let mut below = random(3);
+    let changes = (0..10_000).map(|key| row(key, Some(below(1 << 30) as u64))).collect();
+    engine.append(&[vec![(SHARD, shape())], write(1, changes)]).unwrap();
+    settled_bytes(&engine, dir.path());
+    let steps = |engine: &Engine| {
+        let next = |from: &ScrubPosition| engine.scrub(*from, 1 << 20).unwrap();
+        std::iter::successors(Some(ScrubPosition::default()), next).count()
+    };
+    assert_eq!(steps(&engine), 1);
+    let files = std::fs::read_dir(dir.path().join("base")).unwrap().map(|it| it.unwrap().path());
+    let files: Vec<_> = files.filter(|path| path.extension().unwrap() == "table").collect();
+    files.iter().for_each(|path| std::fs::write(path, "").unwrap());
+    assert!(files.len() > 2 && steps(&engine) >= files.len(), "each damaged file ends a step");
+}
+
+#[test]
 fn a_scrub_goes_on_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path(), 16 << 10);
@@ -230,12 +249,12 @@ fn a_scrub_goes_on_after_a_restart() {
     engine.checkpoint().unwrap();
     settled_bytes(&engine, dir.path());
     let steps_left = |engine: &Engine| {
-        let next = |from: &ScrubPosition| engine.scrub(*from, 1_000);
+        let next = |from: &ScrubPosition| engine.scrub(*from, 1_000).unwrap();
         std::iter::successors(Some(engine.saved_scrub()), next).count()
     };
     let steps = steps_left(&engine);
     for done in 1..=steps {
-        engine.save_scrub(engine.scrub(engine.saved_scrub(), 1_000));
+        engine.save_scrub(engine.scrub(engine.saved_scrub(), 1_000).unwrap());
         drop(engine);
         engine = open(dir.path(), 16 << 10);
         assert_eq!(steps_left(&engine), if done < steps { steps - done } else { steps });

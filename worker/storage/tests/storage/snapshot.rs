@@ -7,12 +7,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{LogPosition, ShardId, TransactionId};
-use storage::disk::RealDisk;
-use storage::{Engine, Export, Import, Record, Shape, StorageError};
+use storage::disk::{Disk, RealDisk};
+use storage::{Change, Engine, Export, Import, Record, Shape, StorageError};
 
 use crate::basics::{
     SHARD, TABLE, decide, delete, get_as, open, prepare, provisional, put, scan, write,
 };
+use crate::disk_faults::random;
+use crate::merges;
 
 /// An engine with something of each kind, and the position from which its log is held.
 fn filled(directory: &Path) -> (Arc<Engine>, LogPosition) {
@@ -112,4 +114,48 @@ fn a_chunk_that_is_damaged_missing_or_repeated_is_refused() {
         }
     }
     assert!(import(&path, &whole).unwrap(), "what the failed attempts have left is no obstacle");
+}
+
+#[test]
+fn an_interrupted_transfer_goes_on_with_the_files_that_have_not_arrived() {
+    let directory = tempfile::tempdir().unwrap();
+    let (source, path) =
+        (merges::open(&directory.path().join("source"), 1 << 20), directory.path().join("copy"));
+    let mut below = random(5);
+    let mut add = |keys: std::ops::Range<u64>, at| {
+        let mut noise = || Vec::from_iter((0..1_000).map(|_| below(256) as u8));
+        let row = |key| Change { value: Some(noise().into()), ..merges::row(key, None) };
+        source
+            .append(&[vec![(SHARD, merges::shape())], write(at, keys.map(row).collect())])
+            .unwrap();
+        source.checkpoint().unwrap();
+    };
+    let resumed = || {
+        let mut export = Export::begin(&source).unwrap();
+        export.omit(&Import::held(&(Arc::new(RealDisk) as Arc<dyn Disk>), &path).unwrap());
+        chunks(export)
+    };
+    let megabytes = |chunks: &[Bytes]| chunks.iter().map(Bytes::len).sum::<usize>() >> 20;
+    let tables = || {
+        let files = std::fs::read_dir(path.join("base")).unwrap().map(|it| it.unwrap().path());
+        Vec::from_iter(files.filter(|file| file.extension().unwrap() == "table"))
+    };
+    add(0..12_000, 1);
+    let whole = resumed();
+    assert!(!import(&path, &whole[..whole.len() - 2]).unwrap());
+    assert!(megabytes(&whole) >= 11 && megabytes(&resumed()) <= 4);
+
+    // Of the files that have arrived, one is incomplete, one is damaged, and one is unknown.
+    let [short, damaged] = [0, 1].map(|at| tables()[at].clone());
+    let (mut bytes, unknown) = (std::fs::read(&damaged).unwrap(), path.join("base/0-1.table"));
+    bytes[1_000] ^= 1;
+    std::fs::write(&damaged, bytes).unwrap();
+    std::fs::write(&short, &std::fs::read(&short).unwrap()[..300_000]).unwrap();
+    std::fs::write(&unknown, "of another source").unwrap();
+    add(12_000..13_000, 2);
+    assert!(import(&path, &resumed()).unwrap_err().to_string().contains("checksum mismatch"));
+    let rest = resumed();
+    assert!(megabytes(&rest) <= 7 && import(&path, &rest).unwrap());
+    let copy = merges::open(&path, 1 << 20);
+    assert!(merges::rows(&copy) == merges::rows(&source) && merges::rows(&copy).len() == 13_000);
 }

@@ -62,6 +62,20 @@ impl File {
         Ok(Some(lo..hi))
     }
 
+    /// Keys at which groups end, and which divide a range into up to `count` parts of one size.
+    pub(crate) fn group_bounds(&self, keys: Range<&[u8]>, count: usize) -> Result<Vec<Vec<u8>>> {
+        let (root, mut key) = (self.root()?, Vec::new());
+        let [first, last] = [keys.start, keys.end]
+            .map(|it| root.groups.last.rank(start_of(it), &mut key).min(root.groups.count - 1));
+        let groups = last.saturating_sub(first) + 1;
+        let count = count.min(groups);
+        let bound = |part| {
+            root.groups.last.read_key(first + part * groups / count - 1, &mut key);
+            key.clone()
+        };
+        Ok((1..count).map(bound).collect())
+    }
+
     /// About which share of its keys come before this one. The filter of a group grows with its
     /// keys, and the blocks of a group are taken to be alike.
     pub(crate) fn share_before(&self, key: &[u8]) -> Result<f64> {

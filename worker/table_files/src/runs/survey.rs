@@ -70,6 +70,35 @@ impl Runs {
         self.slices(keys).map(of_slice).sum()
     }
 
+    /// About how many versions some keys have, and the size of those before compression.
+    pub fn versions(&self, keys: KeySpan<'_>) -> Result<(f64, f64)> {
+        let (mut versions, mut bytes) = (0.0, 0.0);
+        for slice in self.slices(keys) {
+            let (summary, Range { start, end }) = (slice.file.summary(), slice.shares(keys)?);
+            versions += (end - start) * summary.versions as f64;
+            bytes += (end - start) * summary.row_bytes as f64;
+        }
+        Ok((versions, bytes))
+    }
+
+    /// Divides what each slice has of some keys into stretches of about `grain` bytes, or of a
+    /// group of blocks if that is more. Returns the first key and the size of each, in no order.
+    pub fn stretches(&self, keys: KeySpan<'_>, grain: u64) -> Result<Vec<(Vec<u8>, u64)>> {
+        let mut stretches = Vec::new();
+        for slice in self.slices(keys) {
+            let (keys, Range { start, end }) = (slice.clamp(keys), slice.shares(keys)?);
+            let bytes = (end - start) * slice.file.bytes() as f64;
+            let count = (bytes / grain.max(1) as f64) as usize;
+            let mut starts = vec![keys.start.to_vec()];
+            if count > 1 {
+                starts.extend(slice.file.group_bounds(keys, count)?);
+            }
+            let each = (bytes / starts.len() as f64) as u64;
+            stretches.extend(starts.into_iter().map(|start| (start, each)));
+        }
+        Ok(stretches)
+    }
+
     /// About `count` of some keys, in their order, and at least one of each slice. A key counts
     /// once, however many runs have it, and also if it is deleted.
     ///
@@ -81,12 +110,7 @@ impl Runs {
         (count, sums_settled): (usize, bool),
         is_settled: impl Fn(&Slice) -> bool,
     ) -> Result<Vec<Sample>> {
-        let (mut versions, mut bytes) = (0.0, 0.0);
-        for slice in self.slices(keys) {
-            let (summary, Range { start, end }) = (slice.file.summary(), slice.shares(keys)?);
-            versions += (end - start) * summary.versions as f64;
-            bytes += (end - start) * summary.row_bytes as f64;
-        }
+        let (versions, bytes) = self.versions(keys)?;
         let spacing = (versions / count.max(1) as f64).max(bytes / SAMPLE_BYTES_MAX).max(1.0);
         let mut samples = Vec::new();
         for (number, run) in self.runs.iter().enumerate() {

@@ -46,6 +46,7 @@ fn replica_row(survey: &Survey, group: &Group, replica: Replica) -> Row {
         text(role),
         text(state),
         lag.map_or(NULL, big),
+        survey.status(group.id, replica).and_then(|it| it.pending_merges).map_or(NULL, big),
     ]
 }
 

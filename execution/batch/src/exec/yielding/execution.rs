@@ -6,13 +6,14 @@
 
 use std::any::Any;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use arrow::array::RecordBatch;
 use common::error::Report;
+use common::sqlstate::SqlState;
 use common::tasks::interrupt::{self, Interrupted, Signal, Task};
 use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use futures::future::BoxFuture;
@@ -64,6 +65,8 @@ struct PlanSignal {
     /// The signal of the statement that waits for a batch.
     waiting: Mutex<Option<Arc<dyn Signal>>>,
     starts: Starts,
+    /// Why the first of its operators' tasks was ended. Some operators report that as a panic.
+    cause: OnceLock<Interrupted>,
 }
 
 impl Signal for PlanSignal {
@@ -141,7 +144,12 @@ impl Stream for PlanStream {
             self.signal.is_raised.store(true, Ordering::Relaxed);
         }
         *self.signal.waiting.lock() = None;
-        Poll::Ready(next.unwrap_or_else(|report| Some(Err(report))))
+        let explain = |report: Report| match self.signal.cause.get() {
+            Some(cause) if report.sqlstate == SqlState::INTERNAL_ERROR => (*cause).into(),
+            _ => report,
+        };
+        let next = next.unwrap_or_else(|report| Some(Err(report)));
+        Poll::Ready(next.map(|batch| batch.map_err(explain)))
     }
 }
 
@@ -170,15 +178,19 @@ type Output = Box<dyn Any + Send>;
 impl JoinSetTracer for InheritSignal {
     fn trace_future(&self, future: BoxFuture<'static, Output>) -> BoxFuture<'static, Output> {
         let Some(signal) = interrupt::current() else { return future };
-        let turn =
-            (&*signal as &dyn Any).downcast_ref::<PlanSignal>().map(|plan| plan.starts.turn());
+        let plan =
+            (Arc::clone(&signal) as Arc<dyn Any + Send + Sync>).downcast::<PlanSignal>().ok();
+        let turn = plan.as_ref().map(|plan| plan.starts.turn());
         Box::pin(async move {
             if let Some(turn) = turn {
                 turn.await;
             }
             let ended = PlanTask::new(Task::new(signal, future), false).await;
             // Such a task has no way to return an error: whoever joins it continues the unwinding.
-            ended.unwrap_or_else(|cause| interrupt::end(cause))
+            ended.unwrap_or_else(|cause| {
+                plan.inspect(|plan| _ = plan.cause.set(cause));
+                interrupt::end(cause)
+            })
         })
     }
 
@@ -238,6 +250,17 @@ mod tests {
             receiver.recv_timeout(Duration::from_secs(60)).unwrap();
         })
         .await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn the_cause_that_ends_an_operators_task_is_the_plans_error() {
+        let joined = async {
+            let mut tasks = JoinSet::<()>::new();
+            tasks.spawn(async { interrupt::end(Interrupted::OutOfMemory) });
+            Err(Report::internal(tasks.join_next().await.unwrap().unwrap_err().to_string()))
+        };
+        let mut plan = start(Polled::InTask, || Ok(futures::stream::once(joined).boxed())).unwrap();
+        assert_eq!(plan.next().await.unwrap().unwrap_err().sqlstate, SqlState::OUT_OF_MEMORY);
     }
 
     #[test]

@@ -569,6 +569,9 @@ fn found_columns(
     };
     let view = engine.view(shard);
     let mut progress = Progress::new(at % 2 == 0).within(bounds.unwrap_or_default().into());
+    if (at % 3 + pieces as u64 % 3).is_multiple_of(3) {
+        progress.passing(std::iter::empty());
+    }
     let (mut out, mut lo) = (Vec::new(), range.lo.to_vec());
     let whole = columns.len() == 4;
     loop {

@@ -1,0 +1,73 @@
+//! Decides whether a scan of a large table fills the column cache, or only passes over its files.
+//!
+//! Columns that cannot stay in the cache would take the memory in which the operating system keeps
+//! the files, where the same rows need a fraction of it. A passing scan also decodes only the rows
+//! that its bounds and the keys of its joins allow.
+
+use batch::scan::keys::JoinKeys;
+use batch::scan::{AccessPath, ScanPiece, ScanSpec, TableSize};
+use common::ids::RelationId;
+use storage::{ColumnTest, RowLayout, ScanRange};
+
+use crate::core::Core;
+use crate::error::Result;
+
+/// A scan passes if its columns would take more than this share of the cache.
+const SHARE_MAX: f64 = 2.0;
+/// The same for one that may leave out rows, and so costs little more than one from the cache.
+const SIEVED_SHARE_MAX: f64 = 0.25;
+
+/// One stream of a scan of a large table.
+pub(super) struct Passing {
+    pieces: Vec<ScanPiece>,
+    /// The scan's streams in this group, which have about one size.
+    streams: usize,
+    stream: usize,
+    join_keys: Vec<JoinKeys>,
+    share_max: f64,
+    /// Whether it passes, once that is decided.
+    passes: Option<bool>,
+}
+
+impl Passing {
+    /// `None` if the scan is not to pass, whatever the cache can hold.
+    pub(super) fn new(core: &Core, spec: &ScanSpec, stream: usize) -> Option<Self> {
+        if spec.size.is_small() || spec.access != AccessPath::Table {
+            return None;
+        }
+        let owned = core.owned(&core.cache.current(), spec.storage);
+        let is_here = |piece: &ScanPiece| owned.iter().any(|it| it.id == piece.partition.id);
+        let streams = spec.streams.iter().filter(|it| it.first().is_some_and(is_here)).count();
+        let is_sieved = !spec.bounds.is_empty() || !spec.join_keys.is_empty();
+        Some(Self {
+            pieces: spec.streams.get(stream)?.clone(),
+            streams: streams.max(1),
+            stream,
+            join_keys: spec.join_keys.clone(),
+            share_max: if is_sieved { SIEVED_SHARE_MAX } else { SHARE_MAX },
+            passes: (spec.size == TableSize::Huge).then_some(true),
+        })
+    }
+
+    /// The tests of the joins that have their keys by now; `None` if the scan fills the cache. The
+    /// first call may read the disk.
+    pub(super) fn tests(
+        &mut self,
+        core: &Core,
+        (relation, layout): (RelationId, &RowLayout),
+    ) -> Result<Option<impl Iterator<Item = ColumnTest>>> {
+        if self.passes.is_none() {
+            let mut share = 0.0;
+            for ScanPiece { partition, lo, hi, .. } in &self.pieces {
+                let range = ScanRange { relation, lo, hi: hi.as_deref(), reverse: false };
+                share += core.engine.view(partition.shard).cache_share(range, layout)?;
+            }
+            self.passes = Some(share * self.streams as f64 > self.share_max);
+        }
+        let test = |keys: &JoinKeys| {
+            let set = keys.set(self.stream)?;
+            Some(ColumnTest::new(keys.column, move |number| set.may_have(number)))
+        };
+        Ok((self.passes == Some(true)).then(|| self.join_keys.iter().filter_map(test)))
+    }
+}
