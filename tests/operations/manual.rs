@@ -232,7 +232,9 @@ fn differences(page: &str, examples: &[Example]) -> Result<Vec<Difference>, Stri
 /// What psql prints for a script on a new server, results and errors in their order.
 fn psql(script: &str) -> String {
     let directory = tempfile::tempdir().unwrap();
-    let server = Partita::start(directory.path(), WORKERS).unwrap();
+    // The streams that EXPLAIN shows depend on the cores.
+    let arguments = ["--workers", &WORKERS.to_string(), "--threads", "2"];
+    let server = Partita::start_with(directory.path(), &arguments, &[]).unwrap();
     let (input, output) = (directory.path().join("script"), directory.path().join("output"));
     fs::write(&input, script).unwrap();
     let printed = File::create(&output).unwrap();

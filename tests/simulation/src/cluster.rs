@@ -268,6 +268,7 @@ impl Cluster {
             shards: 2,
             segment_bytes: SEGMENT_BYTES,
             memtable_bytes_max: MEMTABLE_BYTES_MAX,
+            flush_threads: 1,
             base_cache_bytes: CACHE_BYTES,
             column_cache_bytes: CACHE_BYTES,
             file_bytes: FILE_BYTES,

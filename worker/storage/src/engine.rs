@@ -140,6 +140,7 @@ pub(crate) struct Shared {
     pub(crate) space: Arc<Space>,
     pub(crate) sync_marker: SyncMarker,
     pub(crate) memtable_bytes_max: AtomicUsize,
+    pub(crate) flush_threads: usize,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) shards: Vec<Shard>,
     pub(crate) transactions: Arc<TransactionTable>,

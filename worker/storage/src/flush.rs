@@ -14,12 +14,14 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
 
 use common::ids::{LogPosition, RelationId, Timestamp};
-use table_files::{KeySpan, Retention, Runs, Shape, Slice, Stamp, Version};
+use parking_lot::Mutex;
+use table_files::{File, KeySpan, Retention, Runs, Shape, Slice, Stamp, Version};
 
-use crate::base::{Base, Edit, RunWriter, TableFiles};
+use crate::base::{Base, Edit, NewFile, RunWriter, TableFiles};
 use crate::error::StorageError;
 use crate::ingestion::unreadable;
 use crate::memtable::{Contents, Dropped, Memtable, RelationContents};
+use crate::parallel;
 use crate::space::{COMMIT_SPACE, Space};
 use crate::transactions::TransactionTable;
 
@@ -65,12 +67,13 @@ pub(crate) fn drop_ranges(
 }
 
 /// Flushes a memtable whose [drops](drop_ranges) are done, everything up to the rules' position.
-/// The caller then [patches](crate::base::BaseView::patch) the resident leaves.
+/// So many `threads` write its relations. The caller then [patches](crate::base::BaseView::patch)
+/// the resident leaves.
 pub(crate) fn flush(
     base: &mut Base,
     (memtable, contents): (&Memtable, &Contents),
-    shape: impl Fn(RelationId) -> Shape,
-    rules: &Rules<'_>,
+    shape: impl Fn(RelationId) -> Shape + Sync,
+    (rules, threads): (&Rules<'_>, usize),
 ) -> Result<(), StorageError> {
     let mut edit = Edit { metadata: memtable.metadata_changes(), ..base.manifest.edit() };
     edit.state.applied = rules.position;
@@ -87,18 +90,23 @@ pub(crate) fn flush(
         let runs = base.manifest.runs_after(&edit, *relation);
         edit.relations.insert(*relation, runs.with_newer(&stored));
     }
-    for own in contents.relations() {
-        let writer = RunWriter::new(&base.manifest.tables, shape(own.relation()));
-        let runs = base.manifest.runs_after(&edit, own.relation());
-        let writer = write_run(writer, own, runs.flush_filter(), rules, &mut room)?;
-        let first = edit.files.len();
-        let files = writer.finish(&mut |bytes| room.take(bytes), &mut edit.files)?;
-        room.unwritten += edit.files[first..].iter().map(|new| new.unwritten_bytes()).sum::<u64>();
+    let (tables, room) = (&base.manifest.tables, Mutex::new(room));
+    let before = |own: RelationContents<'_>| base.manifest.runs_after(&edit, own.relation());
+    let relations = contents.relations().map(|own| (own, before(own))).collect();
+    let written = parallel::map(threads, relations, |(own, runs)| {
+        let writer = RunWriter::new(tables, shape(own.relation()));
+        let (files, new) = write_run(writer, own, runs.flush_filter(), rules, &room)?;
+        Ok::<_, StorageError>((own.relation(), runs, files, new))
+    });
+    for written in written {
+        let (relation, runs, files, new) = written?;
+        edit.files.extend(new);
         if let Some(newest) = files.iter().map(|file| file.summary().newest).max() {
             edit.state.newest = edit.state.newest.max(newest);
-            edit.relations.insert(own.relation(), runs.with_flush(files));
+            edit.relations.insert(relation, runs.with_flush(files));
         }
     }
+    let mut room = room.into_inner();
     room.take(0)?;
     let slices = || {
         let all = attached.iter();
@@ -140,18 +148,22 @@ fn write_run(
     own: RelationContents<'_>,
     mut filter: table_files::VersionFilter,
     rules: &Rules<'_>,
-    room: &mut Room<'_>,
-) -> Result<RunWriter, StorageError> {
+    room: &Mutex<Room<'_>>,
+) -> Result<(Vec<Arc<File>>, Vec<NewFile>), StorageError> {
+    let take = &mut |bytes| room.lock().take(bytes);
     let fate = rules.transactions.fates(rules.position);
     let retention = Retention { oldest: rules.oldest, fate: &fate };
     for version in own.versions() {
         let (key, value) = (version.key, version.content.value);
         let stamp = Stamp { written: version.written, tag: version.content.tag };
         if let Some(stamp) = filter.keep(retention, key, stamp, value.is_none()) {
-            writer.push(&Version { key, stamp, value }, &mut |bytes| room.take(bytes))?;
+            writer.push(&Version { key, stamp, value }, take)?;
         }
     }
-    Ok(writer)
+    let mut new = Vec::new();
+    let files = writer.finish(take, &mut new)?;
+    room.lock().unwritten += new.iter().map(NewFile::unwritten_bytes).sum::<u64>();
+    Ok((files, new))
 }
 
 /// The disk space of one flush. A large one leaves half of the reserve, which a later DROP needs.

@@ -71,7 +71,8 @@ pub mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod ingestion;
-pub mod record;
+pub mod parallel;
+mod record;
 pub mod view;
 
 mod base;

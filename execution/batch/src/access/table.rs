@@ -163,7 +163,7 @@ impl TableProvider for PartitaTable {
             }
         };
         let access = paths::by_table_key(&table, (&map, &bounds), &constraints).map_err(raise)?;
-        let streams = Some(if limit.is_some() { 1 } else { streams }).filter(|_| planned.divides);
+        let streams = planned.divides.then_some(if limit.is_some() { 1 } else { streams });
         let stored = (&*table, &*map, &*bounds);
         let division = divide((&statement, planned), stored, &access.groups, streams).await;
         Ok(plan(&statement, stored, (access, division), columns, schema, rows))

@@ -4,7 +4,7 @@ use std::iter::Peekable;
 use std::sync::Arc;
 
 use common::ids::{RelationId, Timestamp};
-use table_files::{Access, Fate, FileError, KeySpan, Projection, Retention, Runs, Stamp};
+use table_files::{Access, Fate, FileError, KeySpan, Projection, Retention, Runs, Slice, Stamp};
 
 use super::BaseView;
 use super::resident::Vacancy;
@@ -58,6 +58,18 @@ impl BaseView {
 
     /// [`Self::load_leaf`] for a reader that has missed it.
     pub(crate) fn load(&self, relation: RelationId, seek: Seek<'_>) -> Option<Arc<Leaf>> {
+        let key = match seek {
+            Seek::At(position) | Seek::Before(Some(position)) => position.key,
+            Seek::Before(None) => &[],
+        };
+        // The file in the middle of each run stands for the others, which may be thousands.
+        let size = |run: &[Slice]| {
+            Some(run.get(run.len() / 2)?.file.summary().row_bytes * run.len() as u64)
+        };
+        let bytes = self.runs(relation).into_iter().flat_map(Runs::runs).filter_map(size).sum();
+        if !self.resident.budget.expects_reuse((relation, bytes), key) {
+            return None;
+        }
         self.load_leaf(relation, seek).inspect(|_| self.resident.count_miss(relation))
     }
 

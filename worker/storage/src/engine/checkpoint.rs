@@ -1,9 +1,9 @@
 //! Checkpoints: memtables into bases, then the log's old segments go.
 //!
 //! A checkpoint freezes all shards at one log position (everything before it is durable), flushes
-//! them one after the other, and then writes the [file](crate::checkpoint_file) CHECKPOINT.
-//! Recovery begins there. A shard whose base is already further (the checkpoint was interrupted
-//! between shards) skips what it has.
+//! them, several at a time on a large machine, and then writes the [file](crate::checkpoint_file)
+//! CHECKPOINT. Recovery begins there. A shard whose base is already further (the checkpoint was
+//! interrupted between shards) skips what it has.
 //!
 //! A checkpoint that fails leaves its frozen memtables. The next one adds the active memtables to
 //! them and has a later position, so that rows which were dropped, deleted or aborted meanwhile
@@ -22,7 +22,8 @@ use crate::checkpoint_file::CheckpointState;
 use crate::engine::{Shard, Shared};
 use crate::error::StorageError;
 use crate::flush::{self, Rules};
-use crate::memtable::Memtable;
+use crate::memtable::{Contents, Memtable};
+use crate::parallel;
 use crate::shapes::SHAPED_BYTES_MIN;
 use crate::transactions::{Entry, forgetting_bound, remembered_decisions};
 use crate::view::Layers;
@@ -140,10 +141,21 @@ impl Shared {
             oldest: state.oldest_snapshot,
             space: &self.space,
         };
-        let flush = |id| {
-            self.flush_shard(checkpointer, id, &rules).inspect_err(|error| self.space.note(error))
-        };
-        let results: Vec<_> = (0..).map(ShardId).take(self.shards.len()).map(flush).collect();
+        let frozen =
+            |(shard, id): (&Shard, ShardId)| Some((id, shard.layers.load().frozen.clone()?));
+        let frozen: Vec<_> =
+            self.shards.iter().zip((0..).map(ShardId)).filter_map(frozen).collect();
+        let is_large = self.frozen_bytes.load(Ordering::Acquire) >= self.memtable_bytes() / 8;
+        // On a disk that is nearly full, two flushes would take each other's room.
+        let shares = is_large && self.has_thread && !self.space.is_tight();
+        let threads = if shares { self.flush_threads } else { 1 };
+        let (mut frozen, mut results) = (frozen.into_iter().peekable(), Vec::new());
+        while frozen.peek().is_some() {
+            let some = frozen.by_ref().take(threads).collect();
+            for result in self.flush_shards(checkpointer, some, (&rules, threads)) {
+                results.push(result.inspect_err(|error| self.space.note(error)));
+            }
+        }
         results.into_iter().collect::<Result<(), _>>()?;
         self.frozen_bytes.store(0, Ordering::Release);
         self.room.notify_all();
@@ -154,24 +166,38 @@ impl Shared {
         Ok(())
     }
 
-    fn flush_shard(
+    /// Flushes the frozen memtables of some shards at the same time. Only their drops and the
+    /// publication of their bases need the checkpointer.
+    fn flush_shards(
         &self,
         checkpointer: &mut Checkpointer,
-        id: ShardId,
-        rules: &Rules<'_>,
-    ) -> Result<(), StorageError> {
-        let shard = &self.shards[id.0 as usize];
-        let Some(frozen) = shard.layers.load().frozen.clone() else { return Ok(()) };
-        self.flush_memtable(checkpointer, id, &frozen, rules)?;
-        let layers = shard.layers.load_full();
-        let next =
-            Layers { active: Arc::clone(&layers.active), frozen: None, base: layers.base.clone() };
-        drop(layers);
-        checkpointer.publish(shard, next);
-        Ok(())
+        frozen: Vec<(ShardId, Arc<Memtable>)>,
+        (rules, threads): (&Rules<'_>, usize),
+    ) -> Vec<Result<(), StorageError>> {
+        let (mut ready, mut results) = (BTreeMap::new(), Vec::new());
+        for (id, memtable) in frozen {
+            match self.drop_ranges(checkpointer, id, &memtable, rules) {
+                Ok(()) => _ = ready.insert(id, memtable),
+                Err(error) => results.push(Err(error)),
+            }
+        }
+        let each = threads / ready.len().max(1);
+        let bases = checkpointer.bases.iter_mut();
+        let bases = bases.filter_map(|(id, base)| Some((*id, base, ready.remove(id)?))).collect();
+        let flushed = parallel::map(threads, bases, |(id, base, memtable)| {
+            let (shard, contents) = (&self.shards[id.0 as usize], memtable.contents());
+            let shape = |relation| shard.shape(relation).unwrap_or_default();
+            flush::flush(base, (&memtable, &contents), shape, (rules, each))?;
+            Ok((id, memtable, contents))
+        });
+        let publish =
+            |flushed: Result<_, _>| flushed.map(|it| self.publish_flush(checkpointer, it));
+        results.extend(flushed.into_iter().map(publish));
+        results
     }
 
-    fn flush_memtable(
+    /// Gives a shard a base if it has none, and commits the drops of its memtable.
+    fn drop_ranges(
         &self,
         checkpointer: &mut Checkpointer,
         id: ShardId,
@@ -185,14 +211,22 @@ impl Shared {
             self.publish_base(checkpointer, id);
             checkpointer.base(id).manifest.remove_retired();
         }
-        let (shard, contents) = (&self.shards[id.0 as usize], memtable.contents());
-        let shape = |relation| shard.shape(relation).unwrap_or_default();
-        flush::flush(checkpointer.base(id), (memtable, &contents), shape, rules)?;
+        Ok(())
+    }
+
+    /// Shows readers a shard's base in place of the memtable that has been flushed into it.
+    fn publish_flush(
+        &self,
+        checkpointer: &mut Checkpointer,
+        (id, memtable, contents): (ShardId, Arc<Memtable>, Contents),
+    ) {
         let view = self.publish_base(checkpointer, id);
         contents.relations().for_each(|own| view.patch(own.relation(), own.versions()));
         let attached = memtable.files().into_iter().map(|(relation, _)| relation);
         self.note_flushed(&view, contents.relations().map(|own| own.relation()).chain(attached));
-        Ok(())
+        let shard = &self.shards[id.0 as usize];
+        let active = Arc::clone(&shard.layers.load().active);
+        checkpointer.publish(shard, Layers { active, frozen: None, base: Some(view) });
     }
 
     /// See [`crate::Engine::take_flushed`].

@@ -34,7 +34,7 @@ const SLOWED_BYTES_PER_SECOND: f64 = (256 << 20) as f64;
 const DELAY_MAX: Duration = Duration::from_millis(100);
 
 static TURNS: LazyLock<Turns> = LazyLock::new(|| {
-    let count = std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2);
+    let count = common::tasks::threads().div_ceil(2);
     Turns { count, left: Mutex::new(count), returned: Condvar::new() }
 });
 

@@ -18,6 +18,9 @@ const FILES_PART: usize = 12;
 /// resident leaves.
 const STORE_SIXTEENTHS: usize = 1;
 const PAGE_SIXTEENTHS: usize = 6;
+const CORES_PER_FLUSH: usize = 4;
+/// Recovery replays the memtables on one thread, which bounds their size.
+const MEMTABLE_FACTOR_MAX: usize = 8;
 
 /// How to open an engine.
 #[derive(Clone, Debug)]
@@ -38,19 +41,23 @@ pub struct EngineOptions {
     pub column_cache_bytes: usize,
     /// Rows that scans make columns of at a time.
     pub column_block_rows: usize,
+    /// How many threads write the files of one checkpoint.
+    pub flush_threads: usize,
     /// Where the files are.
     pub disk: Arc<dyn Disk>,
 }
 
 impl EngineOptions {
-    /// The defaults: 8 shards, segments of 64 MiB, memtables of 96 MiB, page caches of 96 MiB,
-    /// columns of 192 MiB, table files of 64 MiB.
+    /// The defaults: 8 shards, segments of 64 MiB, page caches of 96 MiB, columns of 192 MiB, table
+    /// files of 64 MiB, and for every four cores a thread that flushes, with memtables of 96 MiB.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
+        let flush_threads = common::tasks::threads().div_ceil(CORES_PER_FLUSH);
         Self {
             dir: dir.into(),
             shards: 8,
             segment_bytes: 64 << 20,
-            memtable_bytes_max: 96 << 20,
+            memtable_bytes_max: (96 << 20) * flush_threads.min(MEMTABLE_FACTOR_MAX),
+            flush_threads,
             base_cache_bytes: 96 << 20,
             file_bytes: 64 << 20,
             column_cache_bytes: 192 << 20,
@@ -64,7 +71,7 @@ impl EngineOptions {
     #[must_use]
     pub fn within(mut self, bytes: usize) -> Self {
         self.memtable_bytes_max = self.memtable_bytes_max.min(bytes / MEMTABLE_PART);
-        self.file_bytes = self.file_bytes.min(bytes / FILES_PART / files_held());
+        self.file_bytes = self.file_bytes.min(bytes / FILES_PART / self.files_held());
         self.column_cache_bytes = bytes / COLUMN_PART;
         let for_pages = bytes.saturating_sub(self.writing_memory() + self.column_cache_bytes);
         self.base_cache_bytes = for_pages / self.page_caches();
@@ -78,7 +85,13 @@ impl EngineOptions {
     }
 
     fn writing_memory(&self) -> usize {
-        MEMTABLES_HELD * self.memtable_bytes_max + files_held() * self.file_bytes
+        MEMTABLES_HELD * self.memtable_bytes_max + self.files_held() * self.file_bytes
+    }
+
+    /// Each thread of a flush and each merge builds a file in memory, in buffers of up to twice its
+    /// size.
+    fn files_held(&self) -> usize {
+        2 * (self.flush_threads + merges_max())
     }
 
     /// redb's cache of each store.
@@ -100,9 +113,4 @@ impl EngineOptions {
     fn page_caches(&self) -> usize {
         self.shards as usize + 1
     }
-}
-
-/// A flush and each merge build a file in memory, in buffers of up to twice its size.
-fn files_held() -> usize {
-    2 * (1 + merges_max())
 }

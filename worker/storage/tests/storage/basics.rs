@@ -19,7 +19,12 @@ pub(crate) const SHARD: ShardId = ShardId(1);
 pub(crate) const TABLE: RelationId = RelationId(7);
 
 pub(crate) fn options(dir: &Path) -> EngineOptions {
-    EngineOptions { shards: 4, segment_bytes: 64 << 10, ..EngineOptions::new(dir) }
+    EngineOptions {
+        shards: 4,
+        segment_bytes: 64 << 10,
+        flush_threads: 4,
+        ..EngineOptions::new(dir)
+    }
 }
 
 pub(crate) fn open(dir: &Path) -> Arc<Engine> {

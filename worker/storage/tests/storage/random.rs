@@ -31,7 +31,8 @@ fn options(dir: &Path) -> EngineOptions {
 /// in the background all the time, and on the way through recovery.
 fn run(steps: &[Step], memtable_bytes_max: usize) -> Result<(), TestCaseError> {
     let dir = tempfile::tempdir().unwrap();
-    let options = |dir: &Path| EngineOptions { memtable_bytes_max, ..options(dir) };
+    let options =
+        |dir: &Path| EngineOptions { memtable_bytes_max, flush_threads: 4, ..options(dir) };
     let mut engine = Engine::open(options(dir.path())).unwrap();
     let mut model = Model::default();
     for (number, step) in steps.iter().enumerate() {
