@@ -31,6 +31,7 @@ use datafusion::physical_plan::metrics::{BaselineMetrics, ExecutionPlanMetricsSe
 use datafusion::physical_plan::sorts::streaming_merge::StreamingMergeBuilder;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::TryStreamExt;
+use partition::bounds::Bounds;
 use partition::range::{KeyRange, successor};
 use rpc::worker_api::{BatchStream, FragmentRequest, ReadContext, RowsRead};
 use storage::{ColumnBounds, Progress, ScanEnd, ScanRange, View};
@@ -114,12 +115,17 @@ impl StorageScan {
                     Touched::default()
                 }
             };
-            self.core.activity.read(
-                self.core.clock.as_ref(),
-                (spec.storage, partition),
-                1,
-                touched,
-            );
+            // A divided scan counts as one read, in the stream that has the partition's first keys.
+            let is_first =
+                |bounds: &Arc<Bounds>| bounds.range(bounds.route(&piece.lo)).lo == piece.lo;
+            if !piece.is_of_whole || bounds.as_ref().is_none_or(is_first) {
+                self.core.activity.read(
+                    self.core.clock.as_ref(),
+                    (spec.storage, partition),
+                    1,
+                    touched,
+                );
+            }
             is_whole &= whole(piece);
             let partitions = bounds.as_ref().map_or(1, |bounds| bounds.len());
             let mut cursor = PieceCursor::new(piece, &spec.access, whole(piece), partitions);

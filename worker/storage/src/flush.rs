@@ -12,6 +12,7 @@
 
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::ids::{LogPosition, RelationId, Timestamp};
 use parking_lot::Mutex;
@@ -93,12 +94,17 @@ pub(crate) fn flush(
     let (tables, room) = (&base.manifest.tables, Mutex::new(room));
     let before = |own: RelationContents<'_>| base.manifest.runs_after(&edit, own.relation());
     let relations = contents.relations().map(|own| (own, before(own))).collect();
+    let has_failed = AtomicBool::new(false);
     let written = parallel::map(threads, relations, |(own, runs)| {
-        let writer = RunWriter::new(tables, shape(own.relation()));
-        let (files, new) = write_run(writer, own, runs.flush_filter(), rules, &room)?;
-        Ok::<_, StorageError>((own.relation(), runs, files, new))
+        (!has_failed.load(Ordering::Relaxed)).then(|| {
+            let writer = RunWriter::new(tables, shape(own.relation()));
+            let written = write_run(writer, own, runs.flush_filter(), rules, &room);
+            has_failed.fetch_or(written.is_err(), Ordering::Relaxed);
+            written.map(|(files, new)| (own.relation(), runs, files, new))
+        })
     });
-    for written in written {
+    // A relation is left out only if another one has failed.
+    for written in written.into_iter().flatten() {
         let (relation, runs, files, new) = written?;
         edit.files.extend(new);
         if let Some(newest) = files.iter().map(|file| file.summary().newest).max() {

@@ -64,8 +64,8 @@ async fn by_files(
     let wide = groups.iter().filter(|group| group.pieces.iter().any(|it| it.is_all_of(bounds)));
     let ask = |GroupPieces { group, pieces }: &GroupPieces| {
         let ranges = pieces.iter().map(|it| (it.partition, it.lo.clone(), it.hi.clone())).collect();
-        let request =
-            MaintenanceRequest::Divide { relation: table.storage, ranges, parts: count as u32 };
+        let parts = streams_of_group(count, pieces.len()) as u32;
+        let request = MaintenanceRequest::Divide { relation: table.storage, ranges, parts };
         let group = *group;
         async move {
             let leader = statement.directory.leader(group).ok()?;
@@ -78,13 +78,19 @@ async fn by_files(
     join_all(wide.map(ask)).await.into_iter().flatten().collect()
 }
 
-/// Gives each of up to `streams` streams of a group as many buckets. A group that has that many
-/// partitions, or a multiple, needs no cuts.
+/// A group gets no fewer streams than its partitions would have by themselves.
+fn streams_of_group(streams: usize, partitions: usize) -> usize {
+    streams.max(partitions.min(streams_max()))
+}
+
+/// Gives each stream of a group as many buckets. A group needs no cuts if each stream can have as
+/// many of its partitions.
 fn at_buckets(map: &PartitionMap, bounds: &Bounds, buckets: u32, streams: usize) -> Cuts {
     let mut partitions: BTreeMap<GroupId, usize> = BTreeMap::new();
     map.partitions.iter().for_each(|it| *partitions.entry(it.group).or_default() += 1);
-    partitions.retain(|_, count| streams > 1 && !count.is_multiple_of(streams));
-    let mut starts: Cuts = partitions.into_keys().map(|group| (group, Vec::new())).collect();
+    partitions
+        .retain(|_, count| streams > 1 && !count.is_multiple_of(streams_of_group(streams, *count)));
+    let mut starts: Cuts = partitions.keys().map(|group| (*group, Vec::new())).collect();
     if starts.is_empty() {
         return starts;
     }
@@ -94,8 +100,8 @@ fn at_buckets(map: &PartitionMap, bounds: &Bounds, buckets: u32, streams: usize)
             starts.entry(map.partitions[at].group).and_modify(|starts| starts.push(start));
         }
     }
-    for starts in starts.values_mut() {
-        let parts = streams.min(starts.len());
+    for (starts, count) in starts.values_mut().zip(partitions.into_values()) {
+        let parts = streams_of_group(streams, count).min(starts.len());
         *starts = (1..parts).map(|part| starts[part * starts.len() / parts].clone()).collect();
     }
     starts
