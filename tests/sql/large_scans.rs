@@ -115,3 +115,31 @@ fn large_scans_use_all_cores_and_leave_out_only_rows_that_do_not_count() {
         }
     }
 }
+
+#[test]
+fn a_scan_whose_columns_fit_the_cache_fills_it_when_it_is_repeated() {
+    let directory = tempfile::tempdir().unwrap();
+    let partita =
+        Partita::start_with(directory.path(), &["--memory-mb", "64", "--threads", "1"], &[])
+            .unwrap();
+    let mut client = Client::connect(partita.address()).unwrap();
+    // Each of these columns takes 1 MB of about 35 in the cache.
+    let names = Vec::from_iter((0..16).map(|number| format!("n{number}")));
+    let list = |form: &str| Vec::from_iter(names.iter().map(|it| form.replace('@', it))).join(", ");
+    let (columns, values) = (list("@ numeric(8, 2)"), list("i % 100"));
+    for sql in [
+        format!("CREATE TABLE wide (id int PRIMARY KEY, {columns})"),
+        format!("INSERT INTO wide SELECT i, {values} FROM generate_series(1, 65000) i"),
+        "ANALYZE; SET partita.executor = batch; SET partita.large_join_rows = 0".to_owned(),
+    ] {
+        client.execute(&sql).unwrap();
+    }
+    let query = format!("SELECT {} FROM wide WHERE n0 = 7", list("sum(@)"));
+    let is_sieved = wait::until(Duration::from_secs(60), || {
+        client.execute("CHECKPOINT").unwrap();
+        (rows_read(&explained(&mut client, &query)) == 650).then_some(())
+    });
+    assert!(is_sieved.is_some(), "the files have not got their columns");
+    client.execute("SET partita.large_join_rows = 1000").unwrap();
+    assert_eq!([(); 2].map(|()| rows_read(&explained(&mut client, &query))), [650, 65_000]);
+}

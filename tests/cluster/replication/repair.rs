@@ -41,7 +41,12 @@ fn each_node_in_turn_is_wiped_and_comes_back_as_a_new_worker() {
 fn a_rebuild_that_is_killed_keeps_the_files_that_have_arrived() {
     let directory = directory();
     let mut nodes = Nodes::new(directory.path());
-    (0..3).for_each(|_| _ = nodes.add(Role::Node, &["--memory-mb", "512"]));
+    // With little memory the files are small, and so many.
+    let small = ["--memory-mb", "512"];
+    (0..2).for_each(|_| _ = nodes.add(Role::Node, &small));
+    let last = nodes.declare(Role::Node, "last", &small);
+    let relay = nodes.delay(last);
+    nodes.start(last);
     nodes.await_health();
     let mut client = nodes.client(0);
     run(&mut client, "CREATE TABLE noise (id int PRIMARY KEY, bytes bytea)");
@@ -57,7 +62,6 @@ fn a_rebuild_that_is_killed_keeps_the_files_that_have_arrived() {
 
     nodes.kill(2);
     std::fs::remove_dir_all(nodes.data(2)).unwrap();
-    let relay = nodes.delay(2);
     relay.set_millis(100);
     nodes.start(2);
     let arrived = wait::until(4 * SOON, || Some(table_files(&nodes, 2)).filter(|it| it.len() > 3));

@@ -118,6 +118,8 @@ pub(crate) struct Activity {
     /// See [`rpc::maintenance_api::MaintenanceReply::Scanned`]. A coordinator takes them every few
     /// seconds.
     pub(crate) scanned: Mutex<BTreeMap<(RelationId, bool), u64>>,
+    /// The last streams of scans that have passed over columns which would fit the column cache.
+    pub(crate) passed: Mutex<VecDeque<(RelationId, usize, Vec<storage::RowColumn>)>>,
 }
 
 impl Activity {

@@ -80,6 +80,14 @@ impl StorageScan {
         Self { core: Arc::clone(core), rows_read }
     }
 
+    fn count_read(&self, table: RelationId, piece: &ScanPiece, is_index: bool) {
+        let touched = |_| match is_index {
+            true => Touched::default(),
+            false => Touched::range(&piece.lo, piece.hi.as_ref()),
+        };
+        self.core.activity.read(self.core.clock.as_ref(), (table, piece.partition.id), 1, touched);
+    }
+
     fn scan(
         &self,
         spec: &ScanSpec,
@@ -107,24 +115,10 @@ impl StorageScan {
             .collect();
         for piece in pieces {
             self.core.check_scanned(&state, spec.storage, piece.partition, &context)?;
-            let partition = piece.partition.id;
-            let touched = |_| {
-                if index.is_none() {
-                    Touched::range(&piece.lo, piece.hi.as_ref())
-                } else {
-                    Touched::default()
-                }
-            };
             // A divided scan counts as one read, in the stream that has the partition's first keys.
-            let is_first =
-                |bounds: &Arc<Bounds>| bounds.range(bounds.route(&piece.lo)).lo == piece.lo;
+            let is_first = |it: &Arc<Bounds>| it.range(it.route(&piece.lo)).lo == piece.lo;
             if !piece.is_of_whole || bounds.as_ref().is_none_or(is_first) {
-                self.core.activity.read(
-                    self.core.clock.as_ref(),
-                    (spec.storage, partition),
-                    1,
-                    touched,
-                );
+                self.count_read(spec.storage, piece, index.is_some());
             }
             is_whole &= whole(piece);
             let partitions = bounds.as_ref().map_or(1, |bounds| bounds.len());

@@ -7,15 +7,18 @@
 use batch::scan::keys::JoinKeys;
 use batch::scan::{AccessPath, ScanPiece, ScanSpec, TableSize};
 use common::ids::RelationId;
-use storage::{ColumnTest, RowLayout, ScanRange};
+use storage::{ColumnTest, RowColumn, RowLayout, ScanRange};
 
 use crate::core::Core;
 use crate::error::Result;
 
 /// A scan passes if its columns would take more than this share of the cache.
 const SHARE_MAX: f64 = 2.0;
-/// The same for one that may leave out rows, and so costs little more than one from the cache.
+/// The same for one that may leave out rows. If it is repeated, its columns only have to fit.
 const SIEVED_SHARE_MAX: f64 = 0.25;
+const REPEATED_SHARE_MAX: f64 = 1.0;
+/// So many streams are remembered, in order to notice that one is repeated.
+const REMEMBERED_MAX: usize = 256;
 
 /// One stream of a scan of a large table.
 pub(super) struct Passing {
@@ -62,7 +65,10 @@ impl Passing {
                 let range = ScanRange { relation, lo, hi: hi.as_deref(), reverse: false };
                 share += core.engine.view(partition.shard).cache_share(range, layout)?;
             }
-            self.passes = Some(share * self.streams as f64 > self.share_max);
+            share *= self.streams as f64;
+            let is_repeated = || note_stream(core, (relation, self.stream, layout.columns.clone()));
+            self.passes =
+                Some(share > self.share_max && (share > REPEATED_SHARE_MAX || !is_repeated()));
         }
         let test = |keys: &JoinKeys| {
             let set = keys.set(self.stream)?;
@@ -70,4 +76,15 @@ impl Passing {
         };
         Ok((self.passes == Some(true)).then(|| self.join_keys.iter().filter_map(test)))
     }
+}
+
+/// Remembers a stream with its columns. Returns whether it was remembered already.
+fn note_stream(core: &Core, stream: (RelationId, usize, Vec<RowColumn>)) -> bool {
+    let mut passed = core.activity.passed.lock();
+    let is_known = passed.contains(&stream);
+    if !is_known {
+        passed.push_front(stream);
+        passed.truncate(REMEMBERED_MAX);
+    }
+    is_known
 }
