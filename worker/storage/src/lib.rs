@@ -71,8 +71,8 @@ pub mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod ingestion;
-pub mod parallel;
-mod record;
+mod parallel;
+pub mod record;
 pub mod view;
 
 mod base;
