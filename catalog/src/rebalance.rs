@@ -33,6 +33,7 @@
 //! | [`pinning`] | those that isolate tenants and place rows in regions |
 //! | [`undoing`] | the inverse of a plan |
 //! | `resolve` | from a step to its next handover |
+//! | `schedule` | which steps run at once |
 //! | `executor`, `throttle` | run plans and remove retired partitions, within `partita.rebalance_rate` |
 //! | [`policies`] | the splits and merges of `dynamic` and `per_node` relations, and the cluster's own proposals |
 //! | `spreading` | the plan that spreads the load of a busy node |
@@ -46,6 +47,7 @@ pub mod planning;
 pub mod policies;
 pub mod readers;
 mod resolve;
+mod schedule;
 mod spreading;
 mod survey;
 mod throttle;

@@ -6,9 +6,6 @@
 //! are read with. An entry holds no catalog state. When it is first asked for after a change of the
 //! catalog, its [`Dependencies`] determine whether it still holds.
 
-use std::borrow::Borrow;
-use std::collections::HashMap;
-use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -26,7 +23,7 @@ use executor::literals::{declared_types, values};
 use executor::prepared::{Binding, Prepared};
 use executor::session::SessionState;
 use executor::volatility::{depends_on_moment, inlines_a_moment, names_a_moment};
-use parking_lot::Mutex;
+use quick_cache::sync::Cache;
 use schema::schema_view::SchemaView;
 use syntax::ast::{Kind, visit};
 use syntax::literals::{self, Literal, Parameterised, Which};
@@ -39,9 +36,24 @@ const CACHED_MAX: usize = 4_096;
 /// A text longer than this is not kept.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// The statements that a coordinator has bound lately.
-#[derive(Default)]
-pub struct StatementCache(Mutex<Entries>);
+/// The statements that a coordinator has bound lately. Each cache is sharded by its keys, and a hit
+/// takes only a shared lock.
+pub struct StatementCache {
+    parsed: Cache<Arc<str>, Arc<[ParsedStatement]>>,
+    by_key: Cache<CacheKey, Arc<Cached<Arc<Binding>>>>,
+    /// Statements without their literals ([`syntax::literals`]); `None`: the literals are needed.
+    parameterised: Cache<CacheKey, Arc<Cached<Option<Arc<Binding>>>>>,
+}
+
+impl Default for StatementCache {
+    fn default() -> Self {
+        Self {
+            parsed: Cache::new(CACHED_MAX),
+            by_key: Cache::new(CACHED_MAX),
+            parameterised: Cache::new(CACHED_MAX),
+        }
+    }
+}
 
 /// A statement that was bound without its literals.
 pub struct Templated {
@@ -50,14 +62,6 @@ pub struct Templated {
     pub values: Vec<Datum>,
     /// For [`SessionState::literals`].
     pub literals: Vec<Literal>,
-}
-
-#[derive(Default)]
-struct Entries {
-    parsed: Generations<Arc<str>, Arc<[ParsedStatement]>>,
-    by_key: Generations<CacheKey, Arc<Cached<Arc<Binding>>>>,
-    /// Statements without their literals ([`syntax::literals`]); `None`: the literals are needed.
-    parameterised: Generations<CacheKey, Arc<Cached<Option<Arc<Binding>>>>>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -152,52 +156,18 @@ impl<T> Cached<T> {
     }
 }
 
-/// A bounded map that forgets what was not asked for lately: what is found in the old half moves to
-/// the young one, and when that is full it becomes the old one.
-struct Generations<K, V> {
-    young: HashMap<K, V>,
-    old: HashMap<K, V>,
-}
-
-impl<K, V> Default for Generations<K, V> {
-    fn default() -> Self {
-        Self { young: HashMap::new(), old: HashMap::new() }
-    }
-}
-
-impl<K: Eq + Hash, V: Clone> Generations<K, V> {
-    fn get<Q: Eq + Hash + ?Sized>(&mut self, key: &Q) -> Option<V>
-    where
-        K: Borrow<Q>,
-    {
-        if let Some(found) = self.young.get(key) {
-            return Some(found.clone());
-        }
-        let (key, value) = self.old.remove_entry(key)?;
-        self.insert(key, value.clone());
-        Some(value)
-    }
-
-    fn insert(&mut self, key: K, value: V) {
-        if self.young.len() >= CACHED_MAX / 2 {
-            self.old = std::mem::take(&mut self.young);
-        }
-        self.young.insert(key, value);
-    }
-}
-
 impl StatementCache {
     /// The statements of a text: from the cache where it is.
     pub fn get_or_parse(&self, text: &str) -> Result<Arc<[ParsedStatement]>, Report> {
         if text.len() > TEXT_BYTES_MAX {
             return Ok(parse_statements(text)?.into());
         }
-        if let Some(found) = self.0.lock().parsed.get(text) {
+        if let Some(found) = self.parsed.get(text) {
             return Ok(found);
         }
         let parsed: Arc<[ParsedStatement]> = parse_statements(text)?.into();
         if !parsed.iter().any(is_definition) {
-            self.0.lock().parsed.insert(text.into(), Arc::clone(&parsed));
+            self.parsed.insert(text.into(), Arc::clone(&parsed));
         }
         Ok(parsed)
     }
@@ -225,7 +195,7 @@ impl StatementCache {
         key.literal_format = own
             .filter(|own| !own.reads_like(session.settings.format()))
             .map(|own| format!("{:?}", FormatSettings { transaction_micros: 0, ..*own }));
-        let found = self.0.lock().by_key.get(&key);
+        let found = self.by_key.get(&key);
         if let Some(found) = found.filter(|found| found.holds_in(view.state())) {
             return Ok(Arc::new(Prepared::new(view, Arc::clone(&found.outcome))));
         }
@@ -237,7 +207,7 @@ impl StatementCache {
             Cached::new(session, &view, &log, Some(&binding), Arc::clone(&binding))
                 .filter(|_| !depends_on_moment(text, &binding.bound, view.state()))
         {
-            self.0.lock().by_key.insert(key, cached);
+            self.by_key.insert(key, cached);
         }
         Ok(Arc::new(Prepared::new(view, binding)))
     }
@@ -268,7 +238,7 @@ impl StatementCache {
             parameterised.template.as_str().into(),
             declared_types(&parameterised.literals),
         );
-        let known = self.0.lock().parameterised.get(&key);
+        let known = self.parameterised.get(&key);
         let binding = match known.filter(|known| known.holds_in(view.state())) {
             Some(known) => known.outcome.clone(),
             None => {
@@ -279,7 +249,7 @@ impl StatementCache {
                 if let Some(cached) =
                     Cached::new(session, &view, &log, binding.as_deref(), binding.clone())
                 {
-                    self.0.lock().parameterised.insert(key, cached);
+                    self.parameterised.insert(key, cached);
                 }
                 binding
             }

@@ -3,6 +3,7 @@
 
 mod constraints;
 mod dependents;
+mod in_groups;
 mod indexes;
 mod leases;
 mod serial_order;

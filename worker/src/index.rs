@@ -1,7 +1,7 @@
 //! Secondary indexes.
 //!
 //! [`entries`] computes a row's index entries. Local indexes are maintained with each write
-//! ([`crate::txn::writes`]); [`build`] fills a new one.
+//! ([`crate::txn::writes`]); `crate::build` fills a new one.
 //!
 //! An asynchronous global index is maintained by *feeds*. Each worker that owns rows of the table
 //! reads its own log, and sends the changes to the workers that own the entries. A failing feed
@@ -15,7 +15,6 @@
 //! `feed_tail` gives readers the entries that are not delivered yet ([`tails`]), so that they need
 //! not wait. [`feed_handover`] keeps both sides right when rows or entries move to another group.
 
-pub(crate) mod build;
 pub(crate) mod entries;
 pub(crate) mod feed_handover;
 pub(crate) mod feed_lag;

@@ -13,7 +13,8 @@
 //! | `txn` | the participant's side of transactions: writes, commit, prepare, serializable validation, recovery |
 //! | `locks` | row, table and advisory locks; deadlock detection |
 //! | `commit` | the commit pipeline: timestamps, group commit, and what happens when the log fails |
-//! | `index` | index entries, builds of local indexes, and the feeds of asynchronous indexes |
+//! | `index` | index entries, and the feeds of asynchronous indexes |
+//! | `build` | fills a new index or the copy of a table from the group's rows |
 //! | `vector` | the graphs of vector indexes, and searches for the nearest rows |
 //! | `capture` | the group's part of the change stream |
 //! | `handover` | moves, splits and merges of partitions: copying and seals |
@@ -32,6 +33,7 @@
 //! which leaves a replicated group alone, goes through the commit pipeline.
 
 mod background;
+mod build;
 mod capture;
 mod commit;
 mod core;

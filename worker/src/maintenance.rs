@@ -21,7 +21,7 @@ use storage::{Frame, ScanRange};
 
 use crate::core::Core;
 use crate::error::{Result, WorkerError};
-use crate::index::build::OLD_WRITERS_LIMIT;
+use crate::locks::writers::OLD_WRITERS_LIMIT;
 use crate::locks::{LockKey, Owner};
 use crate::read::read;
 use crate::sizes::divide::divide;
@@ -76,6 +76,12 @@ impl Core {
             }
             MaintenanceRequest::Divide { relation, ranges, parts } => {
                 divide(self, relation, ranges, parts).await.map(MaintenanceReply::Divided)
+            }
+            MaintenanceRequest::CopyRows(request) => {
+                self.copy_rows(request).await.map(MaintenanceReply::CopiedRows)
+            }
+            MaintenanceRequest::Deliver(delivery) => {
+                self.take_delivery(delivery).await.map(MaintenanceReply::Delivered)
             }
             MaintenanceRequest::LogExtent => {
                 Ok(MaintenanceReply::LogExtent(self.engine.log_start().0..self.engine.log_end().0))

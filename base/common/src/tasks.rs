@@ -11,6 +11,7 @@ use std::any::Any;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, RuntimeFlavor};
@@ -42,6 +43,16 @@ pub fn threads() -> usize {
     static CORES: OnceLock<usize> = OnceLock::new();
     let cores = || std::thread::available_parallelism().map_or(1, usize::from);
     *THREADS.get().unwrap_or_else(|| CORES.get_or_init(cores))
+}
+
+/// One of some slots, and always the same for this thread. Threads get them in turn, so a lock or a
+/// connection in each slot has few users at a time.
+pub fn own_slot<T>(slots: &[T]) -> &T {
+    static THREADS_SEEN: AtomicUsize = AtomicUsize::new(0);
+    thread_local! {
+        static NUMBER: usize = THREADS_SEEN.fetch_add(1, Ordering::Relaxed);
+    }
+    &slots[NUMBER.with(|number| number % slots.len())]
 }
 
 /// The settings of a runtime that statements can run on; `name` is that of its threads.

@@ -232,9 +232,13 @@ pub struct ClusterSettings {
     pub dead_after_ms: u64,
     #[serde(default)]
     pub rebalance: RebalanceMode,
-    /// Kilobytes a second that all handovers together may copy; 0 for no limit.
+    /// Kilobytes a second that handovers may copy; 0 for no limit.
     #[serde(default = "default_rebalance_rate")]
     pub rebalance_rate_kb: u64,
+    /// Whether that is the default, which holds for each node that sends. Any other rate holds for
+    /// all together, and so does one that a release before protocol 17 has stored.
+    #[serde(default)]
+    pub is_rate_per_node: bool,
     /// Kilobytes that a group should have at least before a worker gets more; 0 for one group.
     #[serde(default = "default_group_size")]
     pub group_size_kb: u64,
@@ -280,6 +284,7 @@ impl Default for ClusterSettings {
             dead_after_ms: 300_000,
             rebalance: RebalanceMode::default(),
             rebalance_rate_kb: default_rebalance_rate(),
+            is_rate_per_node: true,
             group_size_kb: default_group_size(),
             timestamps: TimestampSource::default(),
             verify_interval_ms: default_verify_interval(),

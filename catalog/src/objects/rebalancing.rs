@@ -1,6 +1,7 @@
 //! Plans of moves, splits and merges, the handovers that carry them out, and the partitions that
 //! those leave behind. See [`crate::rebalance`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -24,6 +25,24 @@ impl std::fmt::Display for PlanId {
     }
 }
 
+/// The step of a plan that a handover serves.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
+pub struct StepId {
+    pub plan: PlanId,
+    /// The position of a move that has begun ahead of an earlier step. `None` stands for the first
+    /// step that is not done.
+    pub ahead: Option<usize>,
+}
+
+impl std::fmt::Display for StepId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.plan.fmt(f)?;
+        self.ahead.map_or(Ok(()), |position| write!(f, ".{position}"))
+    }
+}
+
 /// A plan without its steps, which are stored apart because they never change.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Plan {
@@ -35,8 +54,11 @@ pub struct Plan {
     pub workers: Vec<WorkerId>,
     /// Before and after; see [`partition::balance::imbalance`].
     pub imbalance: Option<(f64, f64)>,
-    /// Steps run in order.
+    /// So many of the first steps are done.
     pub steps_done: usize,
+    /// The positions of later moves that are done too. Since protocol 17.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub done_ahead: BTreeSet<usize>,
     /// Why it has failed or is outdated.
     pub error: Option<String>,
     /// Of a proposed layout.
@@ -45,6 +67,13 @@ pub struct Plan {
     /// The version in which its last step ended.
     #[serde(default)]
     pub done_in: Option<CatalogVersion>,
+}
+
+impl Plan {
+    /// Whether the step at a position is done.
+    pub fn has_done(&self, position: usize) -> bool {
+        position < self.steps_done || self.done_ahead.contains(&position)
+    }
 }
 
 /// How far a plan is.
@@ -232,6 +261,25 @@ pub struct Handover {
     pub ends_step: bool,
     /// One for each co-located relation.
     pub parts: Vec<Part>,
+    /// See [`StepId::ahead`]. Since protocol 17.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ahead: Option<usize>,
+}
+
+impl Handover {
+    pub fn step(&self) -> StepId {
+        StepId { plan: self.plan, ahead: self.ahead }
+    }
+
+    /// Whether a group is its source or its target.
+    pub fn concerns(&self, group: GroupId) -> bool {
+        self.from == group || self.to == group
+    }
+
+    /// Whether some partitions of a relation take part.
+    pub fn has_relation(&self, relation: RelationId) -> bool {
+        self.parts.iter().any(|part| part.relation == relation)
+    }
 }
 
 /// What a handover does to one relation. Sources and targets are neighbours in key order, and cover

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use common::error::Report;
 use common::fail_point;
-use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, RelationId, WorkerId};
+use common::ids::{CatalogVersion, GroupId, Oid, PartitionId, WorkerId};
 use common::sqlstate::SqlState;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -20,16 +20,15 @@ use rpc::handover_api::{HandoverReply, HandoverRequest};
 use tokio::time::{Instant, sleep};
 
 use super::resolve::{self, Next};
+use super::schedule::{self, Position};
 use super::throttle::{Pace, Throttle};
 use super::{planning, survey};
 use crate::objects::IndexState;
-use crate::objects::rebalancing::{Handover, Plan, PlanId, PlanKind, PlanState};
+use crate::objects::rebalancing::{Action, Handover, Plan, PlanId, PlanKind, PlanState, StepId};
 use crate::service::CatalogService;
 use crate::state::CatalogState;
 use crate::state::rebalancing::PlanChange;
 
-/// Steps that run at once, of different plans and relations.
-const STEPS_AT_ONCE: usize = 8;
 /// Before a step that is held up, or has met an error, is tried again.
 const PAUSE: Duration = Duration::from_millis(200);
 /// A plan fails when a step has met nothing but errors for this long.
@@ -66,43 +65,36 @@ impl Executor {
         Self { service, directory, throttle: Throttle::default(), building: Mutex::default() }
     }
 
-    /// Runs the next step of each plan; those of one relation in the order of their plans.
+    /// Runs the steps of the plans as they become [due](schedule).
     pub(super) async fn run_plans(&self) {
         let (mut states, mut steps) = (self.service.subscribe(), FuturesUnordered::new());
         let mut running = BTreeSet::new();
         loop {
             let state = Arc::clone(&states.borrow_and_update());
-            let mut taken = BTreeSet::new();
-            for plan in state.plans().filter(|plan| plan.state == PlanState::Running) {
-                let is_first =
-                    relation_of(&state, plan).is_none_or(|relation| taken.insert(relation));
-                // A handover is never left waiting: it may be sealed.
-                let may_begin = state.handover_of(plan.id).is_some()
-                    || (is_first && running.len() < STEPS_AT_ONCE);
-                if may_begin && running.insert(plan.id) {
-                    steps.push(self.run_step(plan.id, plan.steps_done));
-                }
+            for (position, step) in schedule::due(&state, &running) {
+                running.insert(position);
+                steps.push(self.run_step(step, position));
             }
             tokio::select! {
                 biased;
-                Some(plan) = steps.next() => running.retain(|other| *other != plan),
+                Some(ended) = steps.next() => running.retain(|other| *other != ended),
                 changed = states.changed() => if changed.is_err() { return },
             }
         }
     }
 
     /// Returns when the step is done, or its plan has ended.
-    async fn run_step(&self, id: PlanId, step: usize) -> PlanId {
+    async fn run_step(&self, step: StepId, (id, position): Position) -> Position {
         let (began, mut failing_since) = (Instant::now(), None);
         loop {
             let state = self.service.state();
             let Some(plan) = state
                 .plan(id)
-                .filter(|plan| plan.state == PlanState::Running && plan.steps_done == step)
+                .filter(|plan| plan.state == PlanState::Running && !plan.has_done(position))
             else {
-                return id;
+                return (id, position);
             };
-            let Err(error) = self.advance(&state, plan, began).await else {
+            let Err(error) = self.advance(&state, plan, step, began).await else {
                 failing_since = None;
                 continue;
             };
@@ -113,7 +105,7 @@ impl Executor {
                 || failing_since.get_or_insert_with(Instant::now).elapsed() > FAILURE_LIMIT
             {
                 true => Some(failure(id, error.into_fields().message)),
-                false => self.service.state().handover_of(id).map(|_| PlanChange::Abort(id)),
+                false => self.service.state().handover_of(step).map(|_| PlanChange::Abort(step)),
             };
             if let Err(error) = self.change(id, |_| change) {
                 tracing::warn!(plan = %id, %error, "a handover could not be ended");
@@ -139,24 +131,23 @@ impl Executor {
         &self,
         state: &CatalogState,
         plan: &Plan,
+        step: StepId,
         began: Instant,
     ) -> Result<(), Report> {
         let id = plan.id;
-        if let Some(handover) = state.handover_of(id) {
-            self.change(id, |_| Some(PlanChange::Retry(id)))?;
+        if let Some(handover) = state.handover_of(step) {
+            self.change(id, |_| Some(PlanChange::Retry(step)))?;
             return self.carry_out(plan, handover, began).await;
         }
-        let next = state
-            .steps(id)
-            .get(plan.steps_done)
-            .map_or(Next::Done, |step| resolve::next(state, plan, &step.action));
-        match next {
+        let action =
+            state.steps(id).get(step.ahead.unwrap_or(plan.steps_done)).map(|it| &it.action);
+        match action.map_or(Next::Done, |action| resolve::next(state, plan, action)) {
             Next::Gone(why)
-                if plan.kind == PlanKind::Manual || relation_of(state, plan).is_none() =>
+                if plan.kind == PlanKind::Manual || action.and_then(Action::relation).is_none() =>
             {
                 self.change(id, |_| Some(failure(id, why)))
             }
-            Next::Done | Next::Gone(_) => self.change(id, |_| Some(PlanChange::Skip(id))),
+            Next::Done | Next::Gone(_) => self.change(id, |_| Some(PlanChange::Skip(step))),
             Next::Create(group, placement) => Ok(self.service.create_group(group, placement)?),
             Next::Unready(group) => Err(Report::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
@@ -166,8 +157,9 @@ impl Executor {
                 sleep(PAUSE).await;
                 Ok(())
             }
-            Next::Remove(worker) => self.remove(state, id, worker).await,
+            Next::Remove(worker) => self.remove(state, step, worker).await,
             Next::Handover(handover) => {
+                let handover = Handover { ahead: step.ahead, ..handover };
                 let Some(handover) = self.begin(state, handover).await? else {
                     sleep(PAUSE).await;
                     return Ok(());
@@ -216,8 +208,7 @@ impl Executor {
             ));
         }
         let is_free = |state: &CatalogState, handover: &Handover| {
-            !self.is_held_up(state, handover)
-                && !handover.parts.iter().any(|part| state.is_moving(part.relation))
+            !self.is_held_up(state, handover) && !resolve::meets_handover(state, handover)
         };
         if !is_free(state, &handover) {
             return Ok(None);
@@ -229,14 +220,14 @@ impl Executor {
             handover,
             self.service.allocate_ids(u32::try_from(count).unwrap_or(u32::MAX)).await?,
         );
-        let plan = handover.plan;
-        self.change(plan, |state| {
+        let step = handover.step();
+        self.change(step.plan, |state| {
             let may = is_free(state, &handover)
                 && resolve::is_current(state, &handover)
                 && !resolve::meets_retired(state, &handover);
             may.then_some(PlanChange::Begin(handover))
         })?;
-        Ok(self.service.state().handover_of(plan).cloned())
+        Ok(self.service.state().handover_of(step).cloned())
     }
 
     /// Copies, seals and switches. Returns when the handover has ended in any way.
@@ -254,7 +245,7 @@ impl Executor {
                 return Ok(());
             };
             if !resolve::is_current(&state, handover) {
-                return self.change(id, |_| Some(PlanChange::Abort(id)));
+                return self.change(id, |_| Some(PlanChange::Abort(handover.step())));
             }
             if !self.copy(&state, handover, &mut pace).await? {
                 continue;
@@ -284,7 +275,7 @@ impl Executor {
                     let took_ms = u32::try_from(asked.elapsed().as_millis()).unwrap_or(u32::MAX);
                     needed_ms =
                         took_ms.saturating_sub(patience_ms).min(PATIENCE_GROWTH_MAX * patience_ms);
-                    self.change(id, |_| Some(PlanChange::Retry(id)))?;
+                    self.change(id, |_| Some(PlanChange::Retry(handover.step())))?;
                     failures += 1;
                     sleep(Duration::from_millis(4 * u64::from(patience_ms))).await;
                 }
@@ -299,8 +290,8 @@ impl Executor {
         handover: &Handover,
         pace: &mut Pace,
     ) -> Result<bool, Report> {
-        let (rate, began) =
-            (state.cluster_settings().rebalance_rate_kb.saturating_mul(1 << 10), Instant::now());
+        let (settings, began) = (state.cluster_settings(), Instant::now());
+        let rate = settings.rebalance_rate_kb.saturating_mul(1 << 10);
         let copy =
             HandoverRequest::Copy { handover: handover.id, bytes_max: pace.chunk_bytes(rate) };
         let HandoverReply::Copied { bytes, is_caught_up, has_clients } =
@@ -309,6 +300,7 @@ impl Executor {
             return Err(lost());
         };
         pace.has_clients = has_clients;
+        pace.sender = state.home_of(handover.from).filter(|_| settings.is_rate_per_node);
         let next = self.throttle.next(pace, rate, bytes, began, Instant::now());
         if !is_caught_up {
             tokio::time::sleep_until(next).await;
@@ -323,11 +315,11 @@ impl Executor {
         began: Instant,
     ) -> Result<(), Report> {
         fail_point::reached("handover.sealed");
-        let plan = handover.plan;
+        let (plan, step) = (handover.plan, handover.step());
         self.change(plan, |state| {
             state.handover(handover.id).filter(|known| known.attempt == attempt)?;
             let may = resolve::is_current(state, handover) && !self.is_held_up(state, handover);
-            Some(if may { PlanChange::Switch(plan) } else { PlanChange::Retry(plan) })
+            Some(if may { PlanChange::Switch(step) } else { PlanChange::Retry(step) })
         })?;
         fail_point::reached("handover.switched");
         if self.service.state().handover(handover.id).is_none() {
@@ -343,12 +335,13 @@ impl Executor {
     }
 
     /// The end of a drain. A worker inside the catalog's process is only emptied.
-    async fn remove(&self, state: &CatalogState, plan: PlanId, id: WorkerId) -> Result<(), Report> {
+    async fn remove(&self, state: &CatalogState, step: StepId, id: WorkerId) -> Result<(), Report> {
+        let plan = step.plan;
         let Some(worker) = state
             .worker(id)
             .filter(|worker| !worker.address.is_empty() && state.holds_replicas(id))
         else {
-            return self.change(plan, |_| Some(PlanChange::Skip(plan)));
+            return self.change(plan, |_| Some(PlanChange::Skip(step)));
         };
         if !worker.is_removed {
             if let Err(refused) = planning::require_spare_nodes(state, id) {
@@ -390,7 +383,7 @@ impl Executor {
             let due = state.retired_partitions().filter(|retired| {
                 !retired.is_expired
                     && retired.until <= unread_below
-                    && !state.is_moving(retired.relation)
+                    && !state.is_moving(retired.relation, retired.placed.partition.group)
             });
             let due: Vec<PartitionId> = due.map(|retired| retired.placed.partition.id).collect();
             Ok(if due.is_empty() { Vec::new() } else { vec![PlanChange::Expire(due).into()] })
@@ -426,11 +419,6 @@ impl Executor {
     ) -> Result<HandoverReply, Report> {
         survey::call(self.directory.as_ref(), group, request, limit).await
     }
-}
-
-/// The relation of a plan's next step.
-fn relation_of(state: &CatalogState, plan: &Plan) -> Option<RelationId> {
-    state.steps(plan.id).get(plan.steps_done)?.action.relation()
 }
 
 fn failure(plan: PlanId, why: String) -> PlanChange {

@@ -60,6 +60,7 @@ impl Draft {
             workers: state.open_homes().into_iter().map(|(worker, _)| worker).collect(),
             imbalance: self.imbalance,
             steps_done: 0,
+            done_ahead: Default::default(),
             error: None,
             forecast: self.forecast,
             done_in: None,

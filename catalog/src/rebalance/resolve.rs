@@ -313,6 +313,7 @@ fn handover(
         to,
         ends_step,
         parts,
+        ahead: None,
     }
 }
 
@@ -336,6 +337,17 @@ pub(super) fn is_current(state: &CatalogState, handover: &Handover) -> bool {
     state.group(handover.to).is_some_and(|group| !group.is_closed)
         && handover.parts.iter().all(is_unchanged)
         && relations.first().is_some_and(|first| state.family(*first) == relations)
+}
+
+/// Whether another handover of one of its relations is in its way. Several may be under way if no
+/// group takes part in two, so that each group deals with one at a time.
+pub(super) fn meets_handover(state: &CatalogState, handover: &Handover) -> bool {
+    state.handovers().any(|other| {
+        handover.parts.iter().any(|part| other.has_relation(part.relation))
+            && (!state.is_upgraded()
+                || other.concerns(handover.from)
+                || other.concerns(handover.to))
+    })
 }
 
 /// Whether a schema change is under way that a switch would upset.

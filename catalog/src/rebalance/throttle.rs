@@ -1,8 +1,10 @@
-//! The pace of copying: `partita.rebalance_rate` for all handovers together, and less while the
-//! groups are slow.
+//! The pace of copying: `partita.rebalance_rate`, and less while the groups are slow. The default
+//! rate is for each node that sends, and one that was set is for all handovers together.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use common::ids::WorkerId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -21,8 +23,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// What all handovers share.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
-    /// The bytes that were copied so far are paid for at this time.
-    paid: Mutex<Option<Instant>>,
+    /// When the bytes that were copied so far are paid for, by [`Pace::sender`].
+    paid: Mutex<BTreeMap<Option<WorkerId>, Instant>>,
 }
 
 /// What one handover has seen of its groups.
@@ -31,6 +33,8 @@ pub(super) struct Pace {
     /// The shortest time that a byte has taken.
     fastest: Option<f64>,
     pub(super) has_clients: bool,
+    /// The node whose rate it shares, unless all handovers share one.
+    pub(super) sender: Option<WorkerId>,
 }
 
 impl Pace {
@@ -73,10 +77,9 @@ impl Throttle {
         let backoff = (late + if pace.has_clients { took * BUSY_PAUSE } else { Duration::ZERO })
             .min(BACKOFF_MAX);
         let mut paid = self.paid.lock();
-        let until = paid.map_or(began, |paid| paid.max(began))
-            + Duration::from_secs_f64(bytes as f64 / rate as f64);
-        *paid = Some(until);
-        until.max(now + backoff)
+        let until = paid.entry(pace.sender).or_insert(began);
+        *until = began.max(*until) + Duration::from_secs_f64(bytes as f64 / rate as f64);
+        (now + backoff).max(*until)
     }
 }
 
@@ -99,6 +102,11 @@ mod tests {
         assert_eq!(
             throttle.next(&mut one, 1 << 20, 1 << 18, start + ms(500), start + ms(900)),
             start + ms(1_280)
+        );
+        let mut apart = Pace { sender: Some(WorkerId(2)), ..Pace::default() };
+        assert_eq!(
+            throttle.next(&mut apart, 1 << 20, 1 << 18, start, start + ms(10)),
+            start + ms(250)
         );
         assert_eq!(throttle.next(&mut one, 0, 1 << 20, start, start + ms(900)), start + ms(900));
         let mut busy = Pace { has_clients: true, ..Pace::default() };

@@ -18,7 +18,8 @@ pub fn inverse(state: &CatalogState, plan: &Plan) -> Result<Draft, Report> {
             .with_hint("partita.cancel_plan withdraws a proposal."));
     }
     let mut steps = Vec::new();
-    for step in state.steps(id).iter().take(plan.steps_done + 1).rev() {
+    let has_begun = |position: usize| position == plan.steps_done || plan.has_done(position);
+    for (_, step) in state.steps(id).iter().enumerate().filter(|(at, _)| has_begun(*at)).rev() {
         let action = reversed(state, plan, &step.action)?;
         steps.extend(action.map(|action| Step { action, bytes: step.bytes }));
     }

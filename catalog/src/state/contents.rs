@@ -16,7 +16,7 @@ use crate::objects::databases::Database;
 use crate::objects::event_triggers::EventTrigger;
 use crate::objects::operators::{Cast, Operator};
 use crate::objects::policies::Policy;
-use crate::objects::rebalancing::{Handover, Plan, PlanId, RetiredPartition, Steps};
+use crate::objects::rebalancing::{Handover, Plan, PlanId, RetiredPartition, StepId, Steps};
 use crate::objects::roles::{DefaultPrivileges, LoginSettings, ObjectPrivileges, Role};
 use crate::objects::routines::Routine;
 use crate::objects::rules::Rule;
@@ -82,7 +82,7 @@ pub(crate) struct Contents {
     pub(crate) settings: Collection<String, ClusterSettings>,
     pub(crate) plans: Collection<PlanId, Plan>,
     pub(crate) steps: Collection<PlanId, Steps>,
-    pub(crate) handovers: Collection<PlanId, Handover>,
+    pub(crate) handovers: Collection<StepId, Handover>,
     pub(crate) retired_partitions: Collection<PartitionId, RetiredPartition>,
     /// By name.
     pub(crate) holds: Collection<String, Hold>,

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
-use crate::objects::rebalancing::PlanId;
+use crate::objects::rebalancing::{PlanId, StepId};
 use crate::state::collection::{Collection, Difference, Key};
 use crate::state::contents::Contents;
 use crate::state::terms::Indexed;
@@ -161,6 +161,15 @@ macro_rules! numeric_ids {
 }
 
 numeric_ids!(GroupId, Oid, PartitionId, PlanId, RelationId, TransactionId, WorkerId);
+
+impl Id for StepId {
+    fn parse(text: &str) -> Option<Self> {
+        let Some((plan, position)) = text.split_once('.') else {
+            return Some(Self { plan: PlanId::parse(text)?, ahead: None });
+        };
+        Some(Self { plan: PlanId::parse(plan)?, ahead: Some(position.parse().ok()?) })
+    }
+}
 
 impl Id for String {
     fn parse(text: &str) -> Option<Self> {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
 use crate::objects::rebalancing::{
-    Handover, Plan, PlanId, PlanKind, PlanState, RetiredPartition, Step, Steps,
+    Handover, Plan, PlanId, PlanKind, PlanState, RetiredPartition, Step, StepId, Steps,
 };
 use crate::objects::{Arrival, IndexScope, Partition, Partitioning, Table};
 use crate::state::CatalogState;
@@ -29,24 +29,24 @@ const OPEN_PLANS_MAX: usize = 5_000;
 pub enum PlanChange {
     /// A new plan, whose number must be the next.
     Submit(Plan, Steps),
-    /// Takes a plan from the first state to the second; one that ends loses its handover.
+    /// Takes a plan from the first state to the second; one that ends loses its handovers.
     Advance {
         plan: PlanId,
         from: PlanState,
         to: PlanState,
         error: Option<String>,
     },
-    /// The plan's step needs no handover.
-    Skip(PlanId),
+    /// The step needs no handover.
+    Skip(StepId),
     /// A coordinator has carried out the step at that position. It may say so twice.
     EndStep(PlanId, usize),
     /// Its id and attempt are filled in.
     Begin(Handover),
     /// Ends the attempt, and begins the next.
-    Retry(PlanId),
-    Abort(PlanId),
+    Retry(StepId),
+    Abort(StepId),
     /// The targets replace the sources.
-    Switch(PlanId),
+    Switch(StepId),
     Expire(Vec<PartitionId>),
     /// Retired partitions whose rows are removed.
     Forget(Vec<PartitionId>),
@@ -79,14 +79,15 @@ impl CatalogState {
         self.contents().steps.get(&id).map_or(&[], |steps| &steps.0)
     }
 
-    /// The handovers that are under way: at most one for each plan and for each relation.
+    /// The handovers that are under way: at most one for each step, and for each relation in
+    /// each group.
     pub fn handovers(&self) -> impl Iterator<Item = &Arc<Handover>> {
         self.contents().handovers.values()
     }
 
-    /// The handover of a plan.
-    pub fn handover_of(&self, plan: PlanId) -> Option<&Arc<Handover>> {
-        self.contents().handovers.get(&plan)
+    /// The handover of a step.
+    pub fn handover_of(&self, step: StepId) -> Option<&Arc<Handover>> {
+        self.contents().handovers.get(&step)
     }
 
     /// A handover by its name, as long as it is under way.
@@ -94,9 +95,9 @@ impl CatalogState {
         self.handovers().find(|handover| handover.id == id)
     }
 
-    /// Whether a relation takes part in a handover.
-    pub fn is_moving(&self, relation: RelationId) -> bool {
-        self.handovers().flat_map(|handover| &handover.parts).any(|part| part.relation == relation)
+    /// Whether a group takes part in a handover of a relation.
+    pub fn is_moving(&self, relation: RelationId, group: GroupId) -> bool {
+        self.handovers().any(|handover| handover.concerns(group) && handover.has_relation(relation))
     }
 
     /// Whether a partition is the source of a handover.
@@ -284,24 +285,26 @@ pub(crate) fn apply(next: &mut Contents, change: &PlanChange) -> Result<(), Cata
         PlanChange::Advance { plan, from, to, error } => {
             next.plans.get(plan).filter(|known| known.state == *from).ok_or_else(|| stale(next))?;
             next.plans.edit(plan, |plan| (plan.state, plan.error) = (*to, error.clone()));
-            abort(next, *plan);
+            let steps = next.handovers.values().map(|handover| handover.step());
+            let own: Vec<StepId> = steps.filter(|step| step.plan == *plan).collect();
+            own.into_iter().for_each(|step| abort(next, step));
         }
-        PlanChange::Skip(plan) => end_step(next, *plan),
+        PlanChange::Skip(step) => end_step(next, *step),
         PlanChange::EndStep(id, step) => {
             let plan = next.plans.get(id).filter(|plan| plan.state == PlanState::Running);
             if plan.is_some_and(|plan| plan.steps_done == *step) {
-                end_step(next, *id);
+                end_step(next, StepId { plan: *id, ahead: None });
             }
         }
         PlanChange::Begin(handover) => {
             next.handovers.insert(
-                handover.plan,
+                handover.step(),
                 Handover { id: version, attempt: version, began: now, ..handover.clone() },
             );
         }
-        PlanChange::Retry(plan) => next.handovers.edit(plan, |handover| handover.attempt = version),
-        PlanChange::Abort(plan) => abort(next, *plan),
-        PlanChange::Switch(plan) => switch(next, *plan)?,
+        PlanChange::Retry(step) => next.handovers.edit(step, |handover| handover.attempt = version),
+        PlanChange::Abort(step) => abort(next, *step),
+        PlanChange::Switch(step) => switch(next, *step)?,
         PlanChange::Expire(ids) => ids
             .iter()
             .for_each(|id| next.retired_partitions.edit(id, |retired| retired.is_expired = true)),
@@ -334,10 +337,14 @@ fn submit(next: &mut Contents, plan: &Plan, steps: &Steps) -> Result<(), Catalog
     Ok(())
 }
 
-fn end_step(next: &mut Contents, id: PlanId) {
+fn end_step(next: &mut Contents, StepId { plan: id, ahead }: StepId) {
     let (count, version) = (next.steps.get(&id).map_or(0, |steps| steps.0.len()), next.version);
     next.plans.edit(&id, |plan| {
-        plan.steps_done = count.min(plan.steps_done + 1);
+        let position = ahead.unwrap_or(plan.steps_done);
+        plan.done_ahead.extend(Some(position).filter(|it| (plan.steps_done..count).contains(it)));
+        while plan.done_ahead.remove(&plan.steps_done) {
+            plan.steps_done += 1;
+        }
         if plan.steps_done == count {
             (plan.state, plan.done_in) = (PlanState::Done, Some(version));
         }
@@ -345,8 +352,8 @@ fn end_step(next: &mut Contents, id: PlanId) {
 }
 
 /// What the targets have got so far is to be removed.
-fn abort(next: &mut Contents, plan: PlanId) {
-    let Some(handover) = next.handovers.remove(&plan) else { return };
+fn abort(next: &mut Contents, step: StepId) {
+    let Some(handover) = next.handovers.remove(&step) else { return };
     for part in &handover.parts {
         for target in &part.targets {
             let retired = RetiredPartition {
@@ -360,8 +367,8 @@ fn abort(next: &mut Contents, plan: PlanId) {
     }
 }
 
-fn switch(next: &mut Contents, plan: PlanId) -> Result<(), CatalogError> {
-    let handover = next.handovers.remove(&plan).ok_or_else(|| stale(next))?;
+fn switch(next: &mut Contents, step: StepId) -> Result<(), CatalogError> {
+    let handover = next.handovers.remove(&step).ok_or_else(|| stale(next))?;
     let (version, at) = (next.version, next.made_at);
     for part in &handover.parts {
         let sources = || part.sources.iter().map(|source| &source.partition);
@@ -395,7 +402,7 @@ fn switch(next: &mut Contents, plan: PlanId) -> Result<(), CatalogError> {
         }
     }
     if handover.ends_step {
-        end_step(next, plan);
+        end_step(next, step);
     }
     Ok(())
 }

@@ -8,6 +8,7 @@
 //! | [`advisory_api`] | what it does as the keeper of advisory locks |
 //! | [`handover_api`] | what it does when partitions move, split or merge |
 //! | [`maintenance_api`] | what it does for those who look after its tables |
+//! | [`build_api`] | what it does to fill a global index or the copy of a table |
 //! | [`catalog_api`] | what the catalog does for everybody |
 //! | [`coordinator_api`] | what a coordinator does for other coordinators |
 //! | [`statistics`] | the counts that coordinators exchange |
@@ -28,6 +29,7 @@
 
 pub mod advisory_api;
 pub mod beat;
+pub mod build_api;
 pub mod calls;
 pub mod catalog_api;
 pub mod coordinator_api;

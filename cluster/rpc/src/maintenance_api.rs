@@ -6,6 +6,7 @@ use common::ids::GroupId;
 use common::ids::{CatalogVersion, Oid, PartitionId, RelationId, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::build_api::{CopyRows, Delivery, Receipt};
 use crate::reads::Span;
 use crate::stream_api::{StreamReply, StreamRequest};
 use crate::worker_api::{PartitionRef, ReadContext};
@@ -56,6 +57,10 @@ pub enum MaintenanceRequest {
     /// Keys that divide some ranges of a table into up to so many parts of one size, as far as its
     /// files show. Since protocol 17.
     Divide { relation: RelationId, ranges: Vec<(PartitionRef, Bytes, Option<Bytes>)>, parts: u32 },
+    /// Since protocol 17.
+    CopyRows(CopyRows),
+    /// From another group. Since protocol 17.
+    Deliver(Delivery),
 }
 
 /// The answer to an [`MaintenanceRequest`].
@@ -82,6 +87,8 @@ pub enum MaintenanceReply {
     Graphs(Vec<GraphStatus>),
     /// In ascending order.
     Divided(Vec<Bytes>),
+    CopiedRows(u64),
+    Delivered(Receipt),
 }
 
 /// The graph of a vector index in one partition.

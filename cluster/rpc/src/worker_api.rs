@@ -722,8 +722,9 @@ pub trait WorkerApi: Send + Sync {
     ) -> Answering<'_, bool>;
     /// How far asynchronous indexes are behind the partitions that this group owns.
     fn index_lag(&self) -> Answering<'_, Vec<IndexLag>>;
-    /// Builds a new local index over the rows of the partitions that this group owns (idempotent);
-    /// answers the number of entries, or the duplicate that a unique index met.
+    /// Builds a new index over the rows of the partitions that this group owns (idempotent);
+    /// answers the number of rows, or the duplicate that a unique index met. Before protocol 17 a
+    /// global one must lie in this group with all of its table.
     fn build_index(
         &self,
         catalog_version: CatalogVersion,

@@ -1,11 +1,13 @@
-//! The connections to one node: one for each [`Lane`] and one for streams, so that batches delay no
-//! small answer, and nothing before a heartbeat.
+//! The connections to one node: separate ones for each [`Lane`] and for streams, so that batches
+//! delay no small answer, and nothing before a heartbeat. One task reads each connection, so a large
+//! machine has several for calls and for streams.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use common::error::Report;
 use common::ids::WorkerId;
+use common::tasks;
 use serde::de::DeserializeOwned;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -24,6 +26,9 @@ use crate::{
 use rpc::error::{REFUSED, RpcError};
 use rpc::identity::ClusterId;
 use rpc::worker_api::Answer;
+
+/// So many threads share a connection for calls, and one for streams.
+const THREADS_PER_CONNECTION: usize = 4;
 
 /// Who is meant at an address, for messages.
 #[derive(Clone, Copy, Debug)]
@@ -50,10 +55,10 @@ pub(crate) struct Connection {
     credentials: Credentials,
     /// Whether the node that answered last was not the one that was meant.
     met_stranger: Arc<AtomicBool>,
-    calls: Arc<Multiplexer>,
+    calls: Arc<[Multiplexer]>,
     bulk: Arc<Multiplexer>,
     raft: Arc<Multiplexer>,
-    streams: Channel,
+    streams: Arc<[Channel]>,
 }
 
 impl Connection {
@@ -71,19 +76,20 @@ impl Connection {
             // many.
             .http2_max_local_error_reset_streams(None)
             .initial_connection_window_size(CONNECTION_WINDOW);
-        let streams = endpoint.initial_stream_window_size(STREAM_WINDOW).connect_lazy();
+        let endpoint = endpoint.initial_stream_window_size(STREAM_WINDOW);
+        let slots = || 0..tasks::threads().div_ceil(THREADS_PER_CONNECTION);
         let destination =
             Destination { address: address.to_owned(), credentials: credentials.clone() };
         let destination = Arc::new(destination);
-        let lane = || Arc::new(Multiplexer::new(&destination));
+        let lane = || Multiplexer::new(&destination);
         Ok(Self {
             address: address.to_owned(),
             credentials: credentials.clone(),
             met_stranger: Arc::default(),
-            calls: lane(),
-            bulk: lane(),
-            raft: lane(),
-            streams,
+            calls: slots().map(|_| lane()).collect(),
+            bulk: Arc::new(lane()),
+            raft: Arc::new(lane()),
+            streams: slots().map(|_| endpoint.connect_lazy()).collect(),
         })
     }
 
@@ -119,7 +125,7 @@ impl Connection {
     ) -> Answer<T> {
         let request = Envelope::value(call)?.body;
         let lane = match lane {
-            Lane::Calls => &self.calls,
+            Lane::Calls => tasks::own_slot(&self.calls),
             Lane::Bulk => &self.bulk,
             Lane::Raft => &self.raft,
         };
@@ -138,8 +144,9 @@ impl Connection {
         call: &StreamCall,
     ) -> Answer<Streaming<Envelope>> {
         let request = Envelope::value(call)?.signed(self.credentials.cluster());
+        let channel = tasks::own_slot(&self.streams);
         let answer = Self::connected(|| async {
-            let mut grpc = Grpc::new(self.streams.clone())
+            let mut grpc = Grpc::new(channel.clone())
                 .max_decoding_message_size(MESSAGE_MAX)
                 .max_encoding_message_size(MESSAGE_MAX);
             grpc.ready().await.map_err(|error| {

@@ -10,6 +10,7 @@
 //! | `add_key`, `drop_key`, `using_index`, `alter_foreign_key`, `collated_keys` | actions on keys |
 //! | `storage_hints` | SET UNLOGGED, REPLICA IDENTITY and other actions that are only recorded |
 //! | `rewrite` | copying all rows into a new definition, for the actions that need it |
+//! | `conversion`, `copy_in_groups` | what groups can compute of a rewrite; how they copy a table |
 //! | `split_merge`, `repartition` | SPLIT AT and MERGE AT; PARTITION BY and the parameters of partitioning |
 //! | `mirror`,  `salting` | another key or salt while others write the table |
 //! | `inherits`, `partitions`, `typed_tables` | INHERITS; PARTITION OF, ATTACH and DETACH; OF and NOT OF |
@@ -25,6 +26,8 @@ mod alter_rows;
 pub(crate) mod alter_table;
 mod alteration;
 mod collated_keys;
+mod conversion;
+pub(crate) mod copy_in_groups;
 pub(crate) mod create_table;
 mod drop_column;
 mod drop_key;

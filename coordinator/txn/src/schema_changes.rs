@@ -148,6 +148,11 @@ impl SchemaChanges {
         Ok(Arc::clone(changes.state.insert(Arc::new(state))))
     }
 
+    /// The transaction that makes them. Its id is a timestamp from before the first.
+    pub fn transaction(&self) -> TransactionId {
+        self.transaction
+    }
+
     /// All claims of the transaction, and those that are locked.
     pub fn claims(&self) -> (Claims, Claims) {
         let changes = self.changes.lock();

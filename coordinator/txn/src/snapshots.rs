@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use common::error::Report;
 use common::ids::{CatalogVersion, Timestamp};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use rpc::beat::{REPORT, before_beat};
 use tokio_util::sync::CancellationToken;
 
@@ -24,11 +24,23 @@ const EXCHANGE: Duration = REPORT.saturating_mul(4);
 const AGE_MAX: Duration = Duration::from_millis(500);
 
 /// The snapshots in use.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Snapshots {
-    /// How many use each.
-    users: Mutex<BTreeMap<Timestamp, usize>>,
-    floor: Mutex<Option<Floor>>,
+    /// One for each thread.
+    slots: Box<[Arc<Slot>]>,
+    floor: RwLock<Option<Floor>>,
+}
+
+/// How many use each of some snapshots. No two slots share a cache line.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct Slot(Mutex<BTreeMap<Timestamp, usize>>);
+
+impl Default for Snapshots {
+    fn default() -> Self {
+        let slots = (0..common::tasks::threads()).map(|_| Arc::default()).collect();
+        Self { slots, floor: RwLock::default() }
+    }
 }
 
 /// The least snapshot for a statement: a recent timestamp above all in a version of the catalog.
@@ -49,9 +61,14 @@ impl Coordinator {
         let Some(progress) = self.directory.commit_progress().filter(|it| it.pending <= at) else {
             return Ok(at);
         };
-        let (now, mut floor) = (self.clock.monotonic(), self.snapshots.floor.lock());
-        floor.take_if(|floor| floor.version < version || floor.taken + AGE_MAX < now);
-        let floor = floor.get_or_insert(Floor { at, version, taken: now });
+        let now = self.clock.monotonic();
+        let holds = |floor: &Floor| floor.version >= version && floor.taken + AGE_MAX >= now;
+        let known = self.snapshots.floor.read().filter(holds);
+        let floor = known.unwrap_or_else(|| {
+            let mut floor = self.snapshots.floor.write();
+            floor.take_if(|floor| !holds(floor));
+            *floor.get_or_insert(Floor { at, version, taken: now })
+        });
         Ok(floor.at.max(progress.visible))
     }
 }
@@ -59,19 +76,22 @@ impl Coordinator {
 /// A snapshot in use, until it is dropped.
 #[derive(Debug)]
 pub struct Snapshot {
-    all: Arc<Snapshots>,
+    slot: Arc<Slot>,
     at: Timestamp,
 }
 
 impl Snapshots {
     /// Keeps a snapshot.
-    pub fn keep(self: &Arc<Self>, at: Timestamp) -> Arc<Snapshot> {
-        *self.users.lock().entry(at).or_default() += 1;
-        Arc::new(Snapshot { all: Arc::clone(self), at })
+    pub fn keep(&self, at: Timestamp) -> Arc<Snapshot> {
+        let slot = Arc::clone(common::tasks::own_slot(&self.slots));
+        *slot.0.lock().entry(at).or_default() += 1;
+        Arc::new(Snapshot { slot, at })
     }
 
+    /// All slots are locked at once, because a snapshot may pass from one user to another.
     fn oldest(&self) -> Option<Timestamp> {
-        self.users.lock().first_key_value().map(|(at, _)| *at)
+        let slots: Vec<_> = self.slots.iter().map(|slot| slot.0.lock()).collect();
+        slots.iter().filter_map(|users| users.keys().next().copied()).min()
     }
 }
 
@@ -84,7 +104,7 @@ impl Snapshot {
 
 impl Drop for Snapshot {
     fn drop(&mut self) {
-        let mut all = self.all.users.lock();
+        let mut all = self.slot.0.lock();
         if let Some(users) = all.get_mut(&self.at) {
             *users -= 1;
             if *users == 0 {

@@ -211,6 +211,11 @@ impl Transaction {
         self.relations.contains(&relation)
     }
 
+    /// Notes that groups have filled a key space of its own, which then counts as written.
+    pub(crate) fn note_filled(&mut self, relation: RelationId) {
+        self.relations.insert(relation);
+    }
+
     /// Notes a row that it has just inserted.
     pub fn note_inserted(&mut self, relation: RelationId, key: Bytes) {
         self.inserted.add(relation, key);

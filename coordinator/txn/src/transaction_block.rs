@@ -212,6 +212,14 @@ impl TransactionBlock {
             .is_some_and(|transaction| transaction.has_written(relation))
     }
 
+    /// Notes that groups have filled a key space that the block has created. It then counts as
+    /// written.
+    pub fn note_filled(&mut self, relation: RelationId) {
+        if let Some(transaction) = self.0.as_mut().and_then(|block| block.transaction.as_mut()) {
+            transaction.note_filled(relation);
+        }
+    }
+
     /// The snapshot of a block that keeps one.
     pub fn snapshot(&self) -> Option<&Arc<Snapshot>> {
         self.0.as_ref()?.snapshot.as_ref()

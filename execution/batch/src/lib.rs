@@ -13,7 +13,7 @@
 //! | [`scan`] | what a scan reads, as plain data, and the trait through which a worker serves it |
 //! | [`direct`] | expressions over few rows, whose parameters and settings come with each evaluation |
 //! | [`row_expression`], [`stored_expression`] | expressions over one row, without a plan; those that the catalog stores for indexes |
-//! | [`row_program`] | an UPDATE or DELETE of one row, for the row's owner |
+//! | [`row_program`], [`row_conversion`] | an UPDATE or DELETE of one row, and the rewrite of a table's rows, for the rows' owner |
 //! | [`context`], [`freshness`], [`read_log`] | a statement's context, how fresh its index reads must be, and what a serializable transaction has read |
 //! | [`replacement`] | the mark of a row that has taken another row's key in one commit |
 //! | [`system`] | system relations |
@@ -37,6 +37,7 @@ pub mod optimizer;
 pub mod planner;
 pub mod read_log;
 pub mod replacement;
+pub mod row_conversion;
 pub mod row_expression;
 pub mod row_program;
 pub mod sampled_table;

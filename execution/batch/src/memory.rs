@@ -178,7 +178,7 @@ pub struct Reservation {
     reserved: OnceLock<MemoryReservation>,
 }
 
-/// A smaller reservation stays out of the pool, whose lock all statements share.
+/// A smaller reservation stays out of the pool, whose counters all statements share.
 const UNRESERVED_BYTES_MAX: usize = 8 << 10;
 
 impl Reservation {

@@ -303,3 +303,41 @@ fn a_large_partition_goes_as_files_and_keeps_the_writes_meanwhile() {
     assert_eq!(counts, format!("{}|{deleted}", 30_000 - deleted));
     assert_eq!(run(&mut operator, "SELECT * FROM partita.verify_index('t_v')"), "");
 }
+
+#[test]
+fn moves_between_other_workers_run_at_once_and_survive_a_restart_of_the_catalog() {
+    let directory = directory();
+    let mut cluster = Cluster::start(directory.path(), 4).unwrap();
+    let connect = |cluster: &Cluster| Client::connect(cluster.address()).unwrap();
+    let (mut operator, mut holder) = (connect(&cluster), connect(&cluster));
+    run(&mut operator, "ALTER SYSTEM SET partita.rebalance = manual");
+    run(&mut operator, BANK);
+    run(
+        &mut operator,
+        "SELECT partita.wait_plan(partita.move_partition(partition_id, worker - 2)) \
+         FROM partita.partitions WHERE worker > 2",
+    );
+    let plan = run(&mut operator, "SELECT partita.plan_rebalance()");
+    // This transaction keeps each move from its switch.
+    run(&mut holder, "BEGIN; UPDATE accounts SET tag = (tag + 1) % 5, color = 0, code = code + 0");
+    run(&mut operator, &format!("SELECT partita.approve_plan({plan})"));
+    let running = format!(
+        "SELECT count(*), count(DISTINCT from_worker), count(DISTINCT to_worker) \
+         FROM partita.rebalance_steps WHERE plan = {plan} AND state = 'running'"
+    );
+    await_rows(&mut operator, &running, "2|2|2");
+    cluster.restart_catalog().unwrap();
+    await_rows(&mut operator, &running, "2|2|2");
+    let clients = (0..2).map(|_| connect(&cluster)).collect();
+    run(&mut holder, "COMMIT");
+    let wait = format!("SELECT partita.wait_plan({plan})");
+    let tallies = under_load(clients, transfer, |_| _ = run(&mut operator, &wait));
+    assert!(tallies.iter().all(|tally| tally.error.is_none()), "{tallies:?}");
+    let spread = "SELECT count(DISTINCT worker) FROM partita.partitions WHERE relation = \
+                  'accounts'::regclass";
+    assert_eq!(run(&mut operator, spread), "4");
+    check_bank(&mut operator);
+    run(&mut operator, &format!("SELECT partita.wait_plan(partita.undo_plan({plan}))"));
+    assert_eq!(run(&mut operator, spread), "2");
+    check_bank(&mut operator);
+}

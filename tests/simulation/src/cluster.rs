@@ -269,6 +269,7 @@ impl Cluster {
             segment_bytes: SEGMENT_BYTES,
             memtable_bytes_max: MEMTABLE_BYTES_MAX,
             flush_threads: 1,
+            apply_threads: 1,
             base_cache_bytes: CACHE_BYTES,
             column_cache_bytes: CACHE_BYTES,
             file_bytes: FILE_BYTES,

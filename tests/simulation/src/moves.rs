@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::objects::Group;
-use catalog::objects::rebalancing::{PlanId, PlanState};
+use catalog::objects::rebalancing::{Action, PlanId, PlanState, Step};
+use catalog::objects::{Group, Partition};
 use catalog::rebalance::planning::{self, Draft};
 use catalog::state::CatalogState;
 use common::datum::Datum;
@@ -92,6 +92,17 @@ async fn request(
             let homes = Some(state.homes()).filter(|homes| !homes.is_empty())?;
             let new = state.worker(random.pick(&homes).0)?.future_groups().next()?;
             planning::move_to_group(&state, partition.number(), new, 0).ok()?
+        }
+        // With four workers or more, some of these moves run at once.
+        3 if state.homes().len() > 3 => {
+            let homes = state.homes();
+            let step = |partition: &Partition| {
+                let (from, to) = (partition.group, random.pick(&homes).1);
+                let action = Action::Move { relation, partition: partition.number(), from, to };
+                Step { action, bytes: 0 }
+            };
+            let steps = map.partitions.iter().map(step).collect();
+            Draft::of_layout("shuffle".to_owned(), steps, None)
         }
         _ => {
             let homes = Some(state.homes()).filter(|homes| !homes.is_empty())?;

@@ -57,6 +57,7 @@ use crate::error::{Result, WorkerError};
 use crate::index::feed_log::{LogReader, Reread};
 use crate::index::feed_progress::{BACKLOG_SEGMENTS, Reached, Saved};
 use crate::index::feed_send::{Sender, Target};
+use crate::locks::writers::OLD_WRITERS_LIMIT;
 use crate::read::read;
 
 /// From one look at the log to the next, unless a reader waits. Each costs the owners a sync, so
@@ -66,8 +67,6 @@ const PERIOD: Duration = Duration::from_millis(20);
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
 /// After a failure.
 const RETRY: Duration = Duration::from_millis(500);
-/// How long writers from before an index may take to end; then they are waited for again.
-const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);
 /// The position to restart from is made durable when it is this far behind.
 const SAVE_BYTES: u64 = 4 << 20;
 /// Bytes of the log that are read at once.

@@ -35,7 +35,7 @@ use crate::core::Core;
 use crate::error::{Result, WorkerError};
 use crate::locks::announcement::AnnouncedTable;
 use crate::locks::past_holders::Work;
-use crate::locks::writers::Writing;
+use crate::locks::writers::{OLD_WRITERS_LIMIT, Writing};
 use crate::locks::{Held, LockKey, Owner};
 use crate::txn::participants::Participant;
 use crate::txn::participants::unless_aborted;
@@ -295,7 +295,7 @@ impl Core {
             if writing.relations().iter().any(is_late) {
                 continue;
             }
-            writing.wait_for_builds(crate::index::build::OLD_WRITERS_LIMIT).await?;
+            writing.wait_for_builds(OLD_WRITERS_LIMIT).await?;
             let partitions: SmallVec<_, 4> = writes.iter().map(|part| part.partition.id).collect();
             if !self.try_use(owner, &partitions) {
                 drop(writing);

@@ -21,6 +21,9 @@ use tokio::sync::Notify;
 use crate::error::{Result, WorkerError};
 use crate::locks::Owner;
 
+/// How long transactions from before an index may take to end.
+pub(crate) const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);
+
 type Relations = SmallVec<RelationId, 4>;
 
 #[derive(Debug)]

@@ -35,6 +35,7 @@ use crate::sync_marker::SyncMarker;
 use crate::transactions::{TransactionTable, UndecidedPrepares};
 use crate::view::{Layers, View};
 
+mod apply;
 mod background;
 mod checkpoint;
 mod committed;
@@ -141,6 +142,7 @@ pub(crate) struct Shared {
     pub(crate) sync_marker: SyncMarker,
     pub(crate) memtable_bytes_max: AtomicUsize,
     pub(crate) flush_threads: usize,
+    pub(crate) apply_threads: usize,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) shards: Vec<Shard>,
     pub(crate) transactions: Arc<TransactionTable>,
@@ -187,7 +189,7 @@ impl Shared {
     }
 
     /// Applies a record of the frame that ends at `end` to memory. `has` says that the shard's base
-    /// has it already.
+    /// has it already, or that the caller adds its rows.
     pub(crate) fn apply(&self, shard: &Shard, record: &Record, end: LogPosition, has: bool) {
         self.transactions.apply(record, end);
         let newest = match record {
@@ -380,9 +382,7 @@ impl Engine {
     ) -> Result<LogPosition, StorageError> {
         let shared = &*self.shared;
         for (frame, end) in frames.iter().zip(ends) {
-            for (shard, record) in frame {
-                shared.apply(shared.shard(*shard)?, record, *end, false);
-            }
+            shared.apply_frame(frame, *end)?;
         }
         if let Some(observer) = self.observer.load().as_deref().and_then(Weak::upgrade) {
             frames.iter().flatten().for_each(|(_, record)| observer.applied(record));

@@ -88,6 +88,7 @@ mod migration;
 mod shapes;
 mod snapshot;
 mod space;
+mod stripes;
 mod sync_marker;
 mod transactions;
 mod tree;

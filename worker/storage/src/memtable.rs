@@ -1,6 +1,6 @@
 //! The memtable: the versions written to a shard since its last checkpoint, in one
 //! [tree](crate::tree) for each relation, and the table files that were
-//! [ingested](crate::ingestion) since then. Its one writer holds the engine's append mutex.
+//! [ingested](crate::ingestion) since then. Its writers work under the engine's append mutex.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering as Atomic};
 
 use bytes::Bytes;
 use common::ids::{IdMap, RelationId, Timestamp, TransactionId};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use table_files::{File, KeySpan, Runs};
 
 use crate::dead_ranges::DeadRanges;
 use crate::record::Change;
+use crate::stripes::Stripes;
 use crate::tree::{Leaf, Position, Seek, Tree, Version};
 use crate::version::{Content, successor};
 
@@ -80,7 +81,7 @@ impl Default for Changes {
 /// The changes of one shard since its last checkpoint.
 #[derive(Debug, Default)]
 pub(crate) struct Memtable {
-    relations: RwLock<IdMap<RelationId, Changes>>,
+    relations: Stripes<IdMap<RelationId, Changes>>,
     /// Of all layers together, while this is the active one.
     pub(crate) dead_ranges: DeadRanges,
     /// The newest timestamp of any row.
@@ -128,30 +129,49 @@ impl Memtable {
         tag: Option<TransactionId>,
         changes: &[Change],
     ) -> usize {
-        let mut grown = 0;
+        let grown = self.put(at, tag, changes.iter());
+        self.end_write(at, changes);
+        grown
+    }
+
+    /// Does the first part of [`Self::write`] for some of its changes. Threads can do so at once for
+    /// different relations.
+    pub(crate) fn put<'a>(
+        &self,
+        at: Timestamp,
+        tag: Option<TransactionId>,
+        changes: impl Iterator<Item = &'a Change>,
+    ) -> usize {
+        let mut changes = changes.filter(|change| change.relation != RelationId::NOTES).peekable();
         // A simulation looks at the state after each version.
         let at_once = if common::simulation::is_active() { 1 } else { VERSIONS_PER_LOCK };
-        for some in changes.chunks(at_once) {
-            let mut relations = self.relations.write();
-            for change in some.iter().filter(|change| change.relation != RelationId::NOTES) {
+        let mut grown = 0;
+        while let Some(&&Change { relation, .. }) = changes.peek() {
+            let mut relations = self.relations.of(relation).write();
+            let tree = &mut relations.entry(relation).or_default().tree;
+            let own = std::iter::from_fn(|| changes.next_if(|next| next.relation == relation));
+            for change in own.take(at_once) {
                 let content = Content { tag, value: change.value.as_deref() };
                 let version = Version { key: &change.key, written: at, content };
-                let is_ordered = relations.entry(change.relation).or_default().tree.put(version);
-                grown +=
-                    version.bytes() + if is_ordered { ORDERED_ROW_OVERHEAD } else { ROW_OVERHEAD };
+                let overhead = if tree.put(version) { ORDERED_ROW_OVERHEAD } else { ROW_OVERHEAD };
+                grown += version.bytes() + overhead;
             }
             drop(relations);
             common::simulation::preemption_point();
         }
+        grown
+    }
+
+    /// Does the rest of [`Self::write`], once all its changes are [put](Self::put).
+    pub(crate) fn end_write(&self, at: Timestamp, changes: &[Change]) {
         self.dead_ranges.written(changes);
         self.note_written(at);
-        grown
     }
 
     /// Adds a file of committed versions.
     pub(crate) fn attach(&self, relation: RelationId, file: &Arc<File>) {
         let (summary, add) = (file.summary(), |files: &Runs| files.with_file(Arc::clone(file)));
-        self.relations.write().entry(relation).or_default().change_files(add);
+        self.relations.of(relation).write().entry(relation).or_default().change_files(add);
         self.dead_ranges.range_written(relation, &summary.first_key, &successor(&summary.last_key));
         self.note_written(summary.newest);
     }
@@ -166,7 +186,7 @@ impl Memtable {
     pub(crate) fn drop_range(&self, dropped: Dropped) -> usize {
         let grown =
             size_of::<Leaf>() + dropped.lo.len() + dropped.hi.as_ref().map_or(0, Bytes::len);
-        let mut relations = self.relations.write();
+        let mut relations = self.relations.of(dropped.relation).write();
         let changes = relations.entry(dropped.relation).or_default();
         let removed = changes.tree.remove_keys(&dropped.lo, dropped.hi.as_deref());
         if changes.files.is_some() {
@@ -185,11 +205,11 @@ impl Memtable {
             self.drop_range(dropped);
         }
         for (relation, added) in newer.files() {
-            let mut relations = self.relations.write();
+            let mut relations = self.relations.of(relation).write();
             relations.entry(relation).or_default().change_files(|files| files.with_newer(&added));
         }
         for (relation, version) in newer.contents().versions() {
-            self.relations.write().entry(relation).or_default().tree.put(version);
+            self.relations.of(relation).write().entry(relation).or_default().tree.put(version);
         }
         self.newest.fetch_max(newer.newest().0, Atomic::AcqRel);
         self.metadata.lock().extend(newer.metadata_changes());
@@ -223,20 +243,21 @@ impl Memtable {
 
     /// The ranges that older layers do not have any more.
     pub(crate) fn drops(&self) -> Vec<Dropped> {
-        let relations = self.relations.read();
-        relations
-            .values()
-            .filter_map(|changes| changes.hidden.as_deref())
-            .flatten()
-            .cloned()
-            .collect()
+        let mut drops = Vec::new();
+        self.for_each(|_, changes| drops.extend(changes.hidden.iter().flat_map(|it| it.to_vec())));
+        drops
+    }
+
+    fn for_each(&self, mut look: impl FnMut(RelationId, &Changes)) {
+        for stripe in self.relations.all() {
+            stripe.read().iter().for_each(|(relation, changes)| look(*relation, changes));
+        }
     }
 
     /// The attached files of each relation that has any, in the order of the relations.
     pub(crate) fn files(&self) -> Vec<(RelationId, Arc<Runs>)> {
-        let relations = self.relations.read();
-        let files = relations.iter().map(|(id, own)| Some((*id, own.files_with(KeySpan::ALL)?)));
-        let mut files: Vec<_> = files.flatten().collect();
+        let mut files = Vec::new();
+        self.for_each(|id, own| files.extend(own.files_with(KeySpan::ALL).map(|it| (id, it))));
         files.sort_by_key(|(relation, _)| *relation);
         files
     }
@@ -248,15 +269,15 @@ impl Memtable {
         relation: RelationId,
         look: impl FnOnce(&Changes) -> T,
     ) -> Option<T> {
-        self.relations.read().get(&relation).map(look)
+        self.relations.of(relation).read().get(&relation).map(look)
     }
 
     pub(crate) fn contents(&self) -> Contents {
         let mut leaves = Vec::new();
-        for (relation, changes) in self.relations.read().iter() {
+        self.for_each(|relation, changes| {
             let own = changes.tree.leaves_from(Seek::At(Position::of(&[])));
-            leaves.extend(own.map(|leaf| (*relation, Arc::clone(leaf))));
-        }
+            leaves.extend(own.map(|leaf| (relation, Arc::clone(leaf))));
+        });
         leaves.sort_by_key(|(relation, _)| *relation);
         Contents(leaves)
     }

@@ -1,4 +1,4 @@
-//! Shares the parts of a checkpoint among short-lived threads.
+//! Shares the parts of a checkpoint or a frame among short-lived threads.
 
 use parking_lot::Mutex;
 
@@ -23,7 +23,7 @@ pub(crate) fn map<T: Send, R: Send>(
     std::thread::scope(|scope| {
         for _ in 0..helpers {
             // The others do the work of a thread that does not start.
-            _ = std::thread::Builder::new().name("flush".to_owned()).spawn_scoped(scope, run);
+            _ = std::thread::Builder::new().name("storage".to_owned()).spawn_scoped(scope, run);
         }
         run();
     });

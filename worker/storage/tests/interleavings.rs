@@ -9,11 +9,12 @@ extern crate self as parking_lot;
 
 use shuttle::sync::{MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
-use self::source::{tree, version};
+use self::source::{stripes, tree, version};
 
 #[path = "../src"]
 #[allow(dead_code, reason = "the engine uses more of these modules than this test does")]
 mod source {
+    pub(crate) mod stripes;
     pub(crate) mod tree;
     pub(crate) mod version;
 
@@ -44,9 +45,5 @@ impl<T> RwLock<T> {
 
     fn write(&self) -> RwLockWriteGuard<'_, T> {
         self.0.write().unwrap()
-    }
-
-    fn get_mut(&mut self) -> &mut T {
-        self.0.get_mut().unwrap()
     }
 }

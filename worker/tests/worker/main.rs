@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "all of this is tests")]
 
 mod cluster;
+mod deliveries;
 mod early_release;
 mod failures;
 mod feed;

@@ -57,6 +57,11 @@ impl RowCalls {
         }
     }
 
+    /// Whether none of them uses a state, so that any node may make them in any order.
+    pub fn are_stateless(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Whether two of them may use the same state, so that rows must be computed one by one.
     pub fn interleave(&self) -> bool {
         let is_shared =

@@ -40,6 +40,11 @@ impl<'a> RowBatches<'a> {
         Self { read_at, ..self }
     }
 
+    /// Whether the partition of the last rows has more.
+    pub(crate) fn is_within_partition(&self) -> bool {
+        self.at.1.is_some()
+    }
+
     /// The next rows, by key; none at the end.
     pub(crate) async fn next(
         &mut self,

@@ -1,5 +1,5 @@
 //! CREATE DATABASE from a template: copies its objects under new ids, and its rows, in one
-//! transaction.
+//! transaction. Groups copy a large table by themselves, unless its values name objects.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,6 +26,7 @@ use schema::write_set::WriteSet;
 use crate::change::proposal::{ATTEMPTS_MAX, propose, too_many_attempts};
 use crate::change::row_batches::RowBatches;
 use crate::expression::index_expression::bound_again;
+use crate::table::copy_in_groups;
 
 /// Makes a database that has all that another one has; its number, if it is 0, is given here. The
 /// session is in a block.
@@ -171,10 +172,17 @@ async fn copy_rows(
     let keeps_values = !computed.is_empty() || has_bounds_on_objects(state, &to.table);
     let wait = session.lock_wait();
     let mut pieces = RowBatches::new(&from);
+    let mut is_for_groups = !from.row_types.iter().copied().any(names_objects)
+        && copy_in_groups::is_possible(session, source.view.state(), &from.table);
     loop {
         let rows = pieces.next(session).await?;
         if rows.is_empty() {
             return Ok(());
+        }
+        // Small tables share the transaction's one sync, where groups sync each table and index.
+        if std::mem::take(&mut is_for_groups) && pieces.is_within_partition() {
+            let (from, to) = ((&**source.view.state(), &*from.table), (&**state, &*to.table));
+            return copy_in_groups::copy(session, from, to, None).await.map(drop);
         }
         let mut writes = WriteSet::default();
         for (mut key, row) in rows {

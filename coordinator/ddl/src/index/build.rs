@@ -2,10 +2,11 @@
 //!
 //! An index on a table that may have rows is built in three steps. It is proposed as *building*,
 //! which raises the epochs of the table's partitions, so that every write planned without the index
-//! is refused and planned again. Then its entries are written: a local index's by the workers, a
-//! synchronous global one's by its group if that has the whole table too, and otherwise here (each
-//! row locked while its entry is written), an asynchronous one's by its feed.
-//! Finally it is marked *ready*.
+//! is refused and planned again. Then its entries are written: by the groups of its table, all at
+//! once, or by its feed if it is asynchronous. Finally it is marked *ready*.
+//!
+//! Only a session can call user-defined functions, so the entries of an index with those are
+//! written here, each while its row is locked. So are those that span groups during an upgrade.
 
 use executor::routine_calls::answering;
 use std::collections::BTreeMap;
@@ -179,7 +180,9 @@ async fn own_entries(
         IndexScope::Global { maintenance: Maintenance::Async, .. } => {
             transactional_build::check_rows(session, &state, &table, &index).await
         }
-        IndexScope::Global { maintenance: Maintenance::Sync, .. } => {
+        IndexScope::Global { maintenance: Maintenance::Sync, .. }
+            if is_written || index.calls_routines() || !state.is_upgraded() =>
+        {
             transactional_build::write_entries(session, &state, &table, &index).await
         }
         _ if index.is_vector() && index.computations().next().is_none() => {
@@ -257,12 +260,14 @@ async fn entries(
             }
         }
         IndexScope::Global { maintenance: Maintenance::Sync, .. } => {
-            let groups: Vec<_> =
-                owners(&state, [table.storage, index.storage]).into_iter().collect();
-            let (&[group], false) = (groups.as_slice(), index.calls_routines()) else {
+            let is_spread = owners(&state, [table.storage, index.storage]).len() > 1;
+            if index.calls_routines() || (is_spread && !state.is_upgraded()) {
                 return sync_entries(session, &state, &table, &index).await;
-            };
-            match build_in_groups(session, version, oid, [group]).await? {
+            }
+            // An entry is compared with the versions that its key has got since its row was read.
+            let _versions =
+                session.coordinator.snapshots.keep(session.coordinator.timestamp().await?);
+            match build_in_groups(session, version, oid, owners(&state, [table.storage])).await? {
                 true => Ok(()),
                 false => Err(not_unique(session, &state, &table, &index).await),
             }
@@ -276,7 +281,7 @@ async fn entries(
 
 /// Has groups write their entries at the same time. Returns false if one has met a duplicate. It
 /// waits for all of them, so that none writes entries of an index that is being dropped.
-async fn build_in_groups(
+pub(crate) async fn build_in_groups(
     session: &mut SessionState,
     version: CatalogVersion,
     oid: Oid,
@@ -312,7 +317,7 @@ async fn not_unique(
     }
 }
 
-fn could_not_create(index: &str) -> Report {
+pub(crate) fn could_not_create(index: &str) -> Report {
     let message = format!("could not create unique index \"{index}\"");
     Report::new(SqlState::UNIQUE_VIOLATION, message)
         .with(|fields| fields.constraint = Some(index.to_owned()))

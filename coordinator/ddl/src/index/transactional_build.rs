@@ -61,7 +61,7 @@ pub(super) async fn write_again(
 }
 
 /// Makes the entries of a new global index.
-pub(super) async fn write_entries(
+pub(crate) async fn write_entries(
     session: &mut SessionState,
     state: &CatalogState,
     table: &Arc<Table>,
@@ -93,7 +93,7 @@ pub(super) async fn write_entries(
 }
 
 /// Fails if a row can have no entry in a new asynchronous index, whose feed would leave it out.
-pub(super) async fn check_rows(
+pub(crate) async fn check_rows(
     session: &SessionState,
     state: &CatalogState,
     table: &Arc<Table>,

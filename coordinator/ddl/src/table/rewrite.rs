@@ -2,10 +2,13 @@
 //! value differs by row, a dropped primary key.
 //!
 //! The table is locked until the end of the transaction. A transient table gets the new definition
-//! and is filled by INSERT … SELECT, so casts, defaults, generated columns, checks and unique
-//! indexes behave as usual. The two then exchange their key spaces, and the transient table is
-//! dropped with the old rows. All of this stays among the transaction's pending catalog changes, so
-//! others see the old rows until it commits.
+//! and the new rows. The two then exchange their key spaces, and the transient table is dropped
+//! with the old rows. All of this stays among the transaction's pending catalog changes, so others
+//! see the old rows until it commits.
+//!
+//! The rows are those of an INSERT … SELECT. Where that needs no session, the groups of the table
+//! make them in its place, all at once ([`copy_in_groups`]). If they refuse a row, the statement
+//! runs after all, so errors are raised and worded in one place.
 
 use std::sync::Arc;
 
@@ -42,6 +45,8 @@ use crate::definition::index_keys::with_current_keys;
 use crate::definition::vector_index;
 use crate::dependency::column_dependents::reads;
 use crate::expression::index_expression::{bound_again, retype_unique_classes};
+use crate::index::transactional_build;
+use crate::table::{conversion, copy_in_groups};
 
 /// What becomes of a table.
 pub(crate) struct Rewrite {
@@ -90,21 +95,30 @@ pub(crate) async fn rewrite_into(
         let computes = !rewrite.values.is_empty() || !rewrite.fresh.is_empty();
         overtaken_snapshot::note(session, &old, computes).await?;
     }
-    let hidden = hidden(session, &state, &old, &rewrite, layout).await?;
-    let mut changes = vec![Change::CreateTable(while_filled(&old, &hidden.table, &rewrite))];
-    changes.extend(hidden.indexes.iter().map(|(_, index)| Change::CreateIndex(index.clone())));
-    changes.extend(hidden.maps.iter().cloned().map(Change::PutPartitionMap));
-    propose_now(session, &changes).await?;
-    // An unpopulated view has no rows, and its query may not be able to run yet.
-    let count = if rewrite.table.materialized.as_ref().is_some_and(|view| !view.is_populated) {
-        0
-    } else {
-        fill(session, &old, &hidden.table, &rewrite)
-            .await
-            .map_err(|error| named_as(error, &hidden, &old.name))?
-    };
-    propose_now(session, &exchange(&old, &hidden, rewrite)).await?;
-    Ok(count)
+    // The lock on the table has begun the transaction's work, which will note the filled table.
+    let mut is_for_groups = rewrite.source.is_none()
+        && session.transaction.has_work()
+        && copy_in_groups::is_possible(session, &state, &old);
+    loop {
+        let hidden = hidden(session, &state, &old, &rewrite, layout).await?;
+        let mut changes = vec![Change::CreateTable(while_filled(&old, &hidden.table, &rewrite))];
+        changes.extend(hidden.indexes.iter().map(|(_, index)| Change::CreateIndex(index.clone())));
+        changes.extend(hidden.maps.iter().cloned().map(Change::PutPartitionMap));
+        propose_now(session, &changes).await?;
+        // An unpopulated view has no rows, and its query may not be able to run yet.
+        let count = match rewrite.table.materialized.as_ref().is_some_and(|it| !it.is_populated) {
+            true => Some(0),
+            false => fill(session, (&old, &hidden.table), &rewrite, is_for_groups)
+                .await
+                .map_err(|error| named_as(error, &hidden, &old.name))?,
+        };
+        if let Some(count) = count {
+            propose_now(session, &exchange(&old, &hidden, rewrite)).await?;
+            return Ok(count);
+        }
+        propose_now(session, &[Change::DropTable(hidden.table.oid)]).await?;
+        is_for_groups = false;
+    }
 }
 
 /// The definition of the hidden table. It computes and checks only what has to do with new values,
@@ -282,13 +296,14 @@ fn retyped(
     with_current_keys(state, settings, table, index)
 }
 
-/// INSERT INTO hidden SELECT … FROM old.
+/// INSERT INTO hidden SELECT … FROM old. It answers `None` if groups have refused a row, and left
+/// others behind.
 async fn fill(
     session: &mut SessionState,
-    old: &Table,
-    hidden: &Table,
+    (old, hidden): (&Table, &Table),
     rewrite: &Rewrite,
-) -> Result<u64, Report> {
+    is_for_groups: bool,
+) -> Result<Option<u64>, Report> {
     let (mut names, mut values) = (Vec::new(), Vec::new());
     for column in hidden.visible_columns() {
         if rewrite.fresh.contains(&column.attnum) {
@@ -325,12 +340,56 @@ async fn fill(
         return Err(Report::unsupported(refused)
             .with_hint("Write the name as a constant, or take on the owner with SET ROLE."));
     }
-    match executor::execute::execute_inside(session, &insert).await? {
-        StatementResult::Command(tag) => {
-            Ok(tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0))
-        }
-        _ => Ok(0),
+    let state = session.state();
+    let filled =
+        state.table(hidden.oid).ok_or_else(|| Report::internal("a rewrite has no table"))?;
+    // The body of a function is bound with the privileges of its statement.
+    if is_for_groups
+        && insert.bound.accesses.routines.is_empty()
+        && let Some(conversion) = conversion::of_rewrite(
+            &state,
+            (old, &filled),
+            &rewrite.values,
+            &session.expression_settings(),
+        )
+    {
+        return match Box::pin(fill_in_groups(session, (old, &filled), conversion)).await {
+            Err(error) if is_about_rows(&error) => Ok(None),
+            ended => ended.map(Some),
+        };
     }
+    Ok(Some(match executor::execute::execute_inside(session, &insert).await? {
+        StatementResult::Command(tag) => {
+            tag.rsplit(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0)
+        }
+        _ => 0,
+    }))
+}
+
+/// Has the groups make the rows, and adds what only a session can do for their indexes.
+async fn fill_in_groups(
+    session: &mut SessionState,
+    (old, hidden): (&Table, &Arc<Table>),
+    conversion: Bytes,
+) -> Result<u64, Report> {
+    let state = session.state();
+    let rows = copy_in_groups::copy(session, (&state, old), (&state, hidden), Some(conversion));
+    let rows = rows.await?;
+    for index in state.indexes_of(hidden).filter(|index| index.has_entries()) {
+        if index.is_asynchronous() {
+            transactional_build::check_rows(session, &state, hidden, index).await?;
+        } else if index.calls_routines() {
+            transactional_build::write_entries(session, &state, hidden, index).await?;
+        }
+    }
+    session.transaction.note_filled(hidden.storage);
+    Ok(rows)
+}
+
+/// Whether an error says something about a row, and not about the cluster or the session.
+fn is_about_rows(error: &Report) -> bool {
+    const OTHER_CLASSES: [&str; 8] = ["08", "40", "53", "55", "57", "58", "72", "XX"];
+    !OTHER_CLASSES.iter().any(|class| error.sqlstate.as_str().starts_with(class))
 }
 
 /// 42501 for a function of the new values that the caller may not execute. The statement was bound

@@ -99,6 +99,7 @@ pub fn changed(
     value: Option<&str>,
 ) -> Result<ClusterSettings, Report> {
     let known = definition(name).ok_or_else(|| unknown(name))?;
+    let is_default = value.is_none();
     let value = check(known, name, value.unwrap_or(&known.default), &FormatSettings::default())?;
     match known.name {
         REPLICAS => cluster.replicas = value.parse().map_err(|_| invalid(name, &value))?,
@@ -120,6 +121,7 @@ pub fn changed(
             cluster.group_size_kb = parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10
         }
         REBALANCE_RATE => {
+            cluster.is_rate_per_node = is_default;
             cluster.rebalance_rate_kb =
                 parse_size(&value).ok_or_else(|| invalid(name, &value))? >> 10
         }
@@ -152,6 +154,7 @@ mod tests {
             dead_after_ms: 1,
             rebalance: RebalanceMode::Auto,
             rebalance_rate_kb: 0,
+            is_rate_per_node: false,
             group_size_kb: 0,
             stream_size_kb: 1,
             expiry_rate: 1,

@@ -4,6 +4,7 @@
 use datafusion::common::tree_node::TreeNode;
 use std::sync::Arc;
 
+use datafusion::logical_expr::ScalarUDF;
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use functions::resolve::registry;
 
@@ -12,17 +13,19 @@ pub(crate) const UNKNOWN_VALUE: char = '\u{2}';
 
 /// Whether this node of an expression, apart from its children, needs the coordinator.
 pub(crate) fn is_bound_to_coordinator(part: &Arc<dyn PhysicalExpr>) -> bool {
-    let stays = |call: &ScalarFunctionExpr| {
-        reads_session(call.fun().name())
-            || functions::effects::names_objects(call.fun())
-            || functions::evaluation::live_settings::is_live(call.fun())
-            // Workers of version 0.1.0 lack this comparison of volatile rows.
-            || call.fun().name().starts_with("any_all_rows(")
-            || registry::scalar_udf(call.fun().name()).is_none()
-    };
     part.downcast_ref().is_some_and(|call: &ScalarFunctionExpr| {
-        !call.name().starts_with(UNKNOWN_VALUE) && stays(call)
+        !call.name().starts_with(UNKNOWN_VALUE) && needs_coordinator(call.fun())
     })
+}
+
+/// Whether no worker can call a function.
+pub(crate) fn needs_coordinator(function: &ScalarUDF) -> bool {
+    reads_session(function.name())
+        || functions::effects::names_objects(function)
+        || functions::evaluation::live_settings::is_live(function)
+        // Workers of version 0.1.0 lack this comparison of volatile rows.
+        || function.name().starts_with("any_all_rows(")
+        || registry::scalar_udf(function.name()).is_none()
 }
 
 /// Whether an expression can be computed anywhere and any number of times, with the same result and

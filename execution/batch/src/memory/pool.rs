@@ -13,13 +13,14 @@
 use common::machine::spare_memory::SPARE;
 use std::cell::Cell;
 use std::fmt;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use common::tasks::interrupt;
 use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{
     MemoryLimit, MemoryPool, MemoryReservation, human_readable_size,
 };
-use parking_lot::{Mutex, MutexGuard};
 
 /// A consumer with less than this fraction of the pool gains nothing by spilling: only the limit
 /// itself refuses it.
@@ -44,41 +45,32 @@ pub(crate) fn watching_growth<T>(work: impl FnOnce() -> T) -> (T, bool) {
 #[derive(Debug)]
 pub(super) struct StatementPool {
     limit: usize,
-    used: Mutex<MemoryUsage>,
-}
-
-#[derive(Debug, Default)]
-struct MemoryUsage {
-    total: usize,
-    /// The part of the total that can spill.
-    spillable: usize,
-}
-
-impl MemoryUsage {
-    fn add(&mut self, reservation: &MemoryReservation, bytes: usize) {
-        self.total += bytes;
-        if reservation.consumer().can_spill() {
-            self.spillable += bytes;
-        }
-    }
+    total: AtomicUsize,
+    /// The part of the total that can spill. It follows a moment later.
+    spillable: AtomicUsize,
 }
 
 impl StatementPool {
     pub(super) fn new(limit: usize) -> Self {
-        let pool = Self { limit, used: Mutex::default() };
-        pool.offer_rest(pool.used.lock());
+        let pool = Self { limit, total: 0.into(), spillable: 0.into() };
+        pool.offer_rest();
         pool
     }
 
-    /// Caches give memory back without the lock.
-    fn offer_rest(&self, used: MutexGuard<'_, MemoryUsage>) {
-        let rest = (self.limit / 4 * 3).saturating_sub(2 * used.total);
-        drop(used);
-        SPARE.offer(rest);
+    fn offer_rest(&self) {
+        SPARE.offer((self.limit / 4 * 3).saturating_sub(2 * self.reserved()));
     }
 
-    fn grants(&self, used: &MemoryUsage, reservation: &MemoryReservation, bytes: usize) -> bool {
-        if used.total.saturating_add(bytes) > self.limit {
+    /// Completes a reservation whose bytes are in the total.
+    fn note_grown(&self, reservation: &MemoryReservation, bytes: usize) {
+        if reservation.consumer().can_spill() {
+            self.spillable.fetch_add(bytes, Relaxed);
+        }
+        self.offer_rest();
+    }
+
+    fn grants(&self, total: usize, reservation: &MemoryReservation, bytes: usize) -> bool {
+        if total.saturating_add(bytes) > self.limit {
             return false;
         }
         if !reservation.consumer().can_spill()
@@ -86,7 +78,7 @@ impl StatementPool {
         {
             return true;
         }
-        used.total + used.spillable + 2 * bytes <= self.limit
+        total + self.spillable.load(Relaxed) + 2 * bytes <= self.limit
             && reservation.size() + bytes <= SPILLABLE_BYTES_MAX
     }
 }
@@ -103,18 +95,16 @@ impl MemoryPool for StatementPool {
     }
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
-        let mut used = self.used.lock();
-        used.add(reservation, additional);
-        self.offer_rest(used);
+        self.total.fetch_add(additional, Relaxed);
+        self.note_grown(reservation, additional);
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
-        let mut used = self.used.lock();
-        used.total -= shrink;
         if reservation.consumer().can_spill() {
-            used.spillable -= shrink;
+            self.spillable.fetch_sub(shrink, Relaxed);
         }
-        self.offer_rest(used);
+        self.total.fetch_sub(shrink, Relaxed);
+        self.offer_rest();
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, additional: usize) -> Result<()> {
@@ -122,14 +112,14 @@ impl MemoryPool for StatementPool {
         if reservation.size().saturating_add(additional) >= LARGE_STATE_BYTES {
             HAS_GROWN_LARGE.set(true);
         }
-        let mut used = self.used.lock();
-        if additional == 0 || self.grants(&used, reservation, additional) {
-            used.add(reservation, additional);
-            self.offer_rest(used);
+        let grown = |total| {
+            (additional == 0 || self.grants(total, reservation, additional))
+                .then(|| total + additional)
+        };
+        let Err(total) = self.total.try_update(Relaxed, Relaxed, grown) else {
+            self.note_grown(reservation, additional);
             return Ok(());
-        }
-        let total = used.total;
-        drop(used);
+        };
         Err(DataFusionError::ResourcesExhausted(format!(
             "Failed on a request of {} for {}: statements use {} of the {} that they may use \
              together.",
@@ -141,7 +131,7 @@ impl MemoryPool for StatementPool {
     }
 
     fn reserved(&self) -> usize {
-        self.used.lock().total
+        self.total.load(Relaxed)
     }
 
     fn memory_limit(&self) -> MemoryLimit {

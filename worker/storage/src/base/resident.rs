@@ -18,10 +18,11 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::task::Waker;
 
 use common::ids::{RelationId, Timestamp};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::preload::Misses;
+use crate::stripes::Stripes;
 use crate::tree::{Fence, LEAF_BYTES, Leaf, Position, Seek, Tree};
 
 /// Once the budget is used up, one in so many misses loads a leaf: loading costs several reads, and
@@ -94,7 +95,7 @@ impl Budget {
         while self.bytes() > self.limit() {
             let bases = self.bases.lock();
             let largest =
-                bases.iter().filter_map(Weak::upgrade).max_by_key(|base| base.state.read().bytes);
+                bases.iter().filter_map(Weak::upgrade).max_by_key(|base| base.bytes.load(Relaxed));
             if largest.and_then(|base| base.evict_one()).is_none() {
                 return;
             }
@@ -106,7 +107,10 @@ impl Budget {
 #[derive(Debug)]
 pub(crate) struct Resident {
     pub(super) budget: Arc<Budget>,
-    state: RwLock<State>,
+    states: Stripes<State>,
+    bytes: AtomicUsize,
+    /// How many stripes the clock has passed.
+    turn: AtomicUsize,
     pub(super) misses: Misses,
 }
 
@@ -117,7 +121,6 @@ struct State {
     /// Where the fragile leaves begin.
     fragile: BTreeSet<Start>,
     generation: u64,
-    bytes: usize,
     /// Where the clock goes on.
     hand: Option<(RelationId, Fence)>,
 }
@@ -176,7 +179,9 @@ impl Resident {
     pub(super) fn new(budget: &Arc<Budget>) -> Arc<Self> {
         let resident = Arc::new(Self {
             budget: Arc::clone(budget),
-            state: RwLock::default(),
+            states: Stripes::default(),
+            bytes: 0.into(),
+            turn: 0.into(),
             misses: Misses::default(),
         });
         let mut bases = budget.bases.lock();
@@ -195,12 +200,12 @@ impl Resident {
     }
 
     pub(super) fn generation(&self) -> u64 {
-        self.state.read().generation
+        self.states.of(RelationId(0)).read().generation
     }
 
     /// The views so far add no more leaves.
     pub(super) fn begin_generation(&self) {
-        self.state.write().generation += 1;
+        self.states.all().for_each(|state| state.write().generation += 1);
     }
 
     /// Looks at the leaf with the place that is sought, and at [its rank](Leaf::rank) there.
@@ -212,7 +217,7 @@ impl Resident {
         generation: u64,
         look: impl FnOnce(&Arc<Leaf>, usize) -> T,
     ) -> Option<T> {
-        let state = self.state.read();
+        let state = self.states.of(relation).read();
         let leaf =
             state.trees.get(&relation)?.leaf(seek).filter(|leaf| leaf.generation <= generation)?;
         let rank = leaf.rank(seek)?;
@@ -229,7 +234,7 @@ impl Resident {
         seek: Seek<'_>,
         generation: u64,
     ) -> Option<Vacancy> {
-        let state = self.state.read();
+        let state = self.states.of(relation).read();
         (state.generation == generation && self.budget.admits())
             .then(|| state.vacancy(relation, seek))?
     }
@@ -237,7 +242,7 @@ impl Resident {
     /// Keeps a leaf, unless the base has changed since it was read or another reader was first.
     pub(super) fn add(&self, relation: RelationId, leaf: &Arc<Leaf>) {
         let is_fragile = is_fragile(leaf);
-        let mut state = self.state.write();
+        let mut state = self.states.of(relation).write();
         if state.generation != leaf.generation
             || state.overlaps(relation, leaf.lo.position(), leaf.hi.as_ref().map(Fence::position))
         {
@@ -247,7 +252,7 @@ impl Resident {
         if is_fragile {
             state.fragile.insert(start_of(relation, leaf));
         }
-        state.bytes += size_of_leaf(leaf);
+        self.bytes.fetch_add(size_of_leaf(leaf), Relaxed);
         self.budget.bytes.fetch_add(size_of_leaf(leaf), Relaxed);
         drop(state);
         self.budget.evict();
@@ -255,14 +260,14 @@ impl Resident {
 
     /// The first leaf that has a key or comes after it.
     pub(super) fn leaf_from(&self, relation: RelationId, key: &[u8]) -> Option<Arc<Leaf>> {
-        let (state, position) = (self.state.read(), Position::of(key));
+        let (state, position) = (self.states.of(relation).read(), Position::of(key));
         let mut leaves = state.trees.get(&relation)?.leaves_from(Seek::At(position));
         leaves.find(|leaf| leaf.ends_after(position)).cloned()
     }
 
     /// Removes a leaf, unless it has gone already, and adds another in its place.
     pub(super) fn replace(&self, relation: RelationId, old: &Arc<Leaf>, new: Option<Leaf>) {
-        let (mut state, seek) = (self.state.write(), Seek::At(old.lo.position()));
+        let (mut state, seek) = (self.states.of(relation).write(), Seek::At(old.lo.position()));
         let found = state.trees.get(&relation).and_then(|tree| tree.leaf(seek));
         if found.is_some_and(|found| Arc::ptr_eq(found, old)) {
             self.remove(&mut state, relation, seek);
@@ -277,7 +282,7 @@ impl Resident {
     /// Removes the fragile leaves of a relation, whose files have lost versions.
     pub(crate) fn remove_fragile(&self, relation: RelationId) {
         let first: Start = (relation, Box::default(), Timestamp::MIN);
-        while let mut state = self.state.write()
+        while let mut state = self.states.of(relation).write()
             && let Some((_, key, at)) =
                 state.fragile.range(&first..).next().filter(|it| it.0 == relation).cloned()
         {
@@ -288,8 +293,8 @@ impl Resident {
     /// Removes the leaves with keys in `lo..hi`, whose versions have changed.
     pub(crate) fn invalidate(&self, relation: RelationId, lo: &[u8], hi: Option<&[u8]>) {
         let (lo, hi) = (Position::of(lo), hi.map(Position::of));
-        while self.state.read().overlaps(relation, lo, hi) {
-            self.remove(&mut self.state.write(), relation, Seek::Before(hi));
+        while self.states.of(relation).read().overlaps(relation, lo, hi) {
+            self.remove(&mut self.states.of(relation).write(), relation, Seek::Before(hi));
         }
     }
 
@@ -303,38 +308,43 @@ impl Resident {
         if !state.fragile.is_empty() {
             state.fragile.remove(&start_of(relation, &leaf));
         }
-        state.bytes -= bytes;
+        self.bytes.fetch_sub(bytes, Relaxed);
         self.budget.bytes.fetch_sub(bytes, Relaxed);
         Some(())
     }
 
+    /// The clock goes through one stripe after the other, and through all of them at most twice.
     fn evict_one(&self) -> Option<()> {
-        let state = &mut *self.state.write();
-        let (from, hand) = state.hand.take().unwrap_or((RelationId(0), Fence::start()));
-        let start = Position::of(&[]);
-        let ahead = state
-            .trees
-            .range(from..)
-            .map(|tree| (tree, if *tree.0 == from { hand.position() } else { start }));
-        let twice = state.trees.iter().chain(&state.trees).map(|tree| (tree, start));
-        let leaves = ahead.chain(twice).flat_map(|((relation, tree), from)| {
-            let leaves =
-                tree.leaves_from(Seek::At(from)).skip_while(move |leaf| leaf.lo.position() < from);
-            leaves.map(|leaf| (*relation, leaf))
-        });
-        let (_, (relation, leaf)) = leaves.enumerate().find(|(passed, (_, leaf))| {
-            !leaf.is_used.swap(false, Relaxed) || *passed == PASSED_MAX
-        })?;
-        let lo = leaf.lo.clone();
-        self.remove(state, relation, Seek::At(lo.position()))?;
-        state.hand = Some((relation, lo));
-        Some(())
+        let (stripes, mut passed) = (self.states.all().count(), 0);
+        let states = self.states.all().cycle().skip(self.turn.load(Relaxed) % stripes);
+        for state in states.take(2 * stripes + 1) {
+            let state = &mut *state.write();
+            let (from, hand) = state.hand.take().unwrap_or((RelationId(0), Fence::start()));
+            let mut leaves = state.trees.range(from..).flat_map(|(relation, tree)| {
+                let from = if *relation == from { hand.position() } else { Position::of(&[]) };
+                let leaves = tree.leaves_from(Seek::At(from));
+                leaves.skip_while(move |it| it.lo.position() < from).map(|it| (*relation, it))
+            });
+            let victim = leaves.find(|(_, leaf)| {
+                passed += 1;
+                !leaf.is_used.swap(false, Relaxed) || passed > PASSED_MAX
+            });
+            let victim = victim.map(|(relation, leaf)| (relation, leaf.lo.clone()));
+            drop(leaves);
+            if let Some((relation, lo)) = victim {
+                self.remove(state, relation, Seek::At(lo.position()))?;
+                state.hand = Some((relation, lo));
+                return Some(());
+            }
+            self.turn.fetch_add(1, Relaxed);
+        }
+        None
     }
 }
 
 impl Drop for Resident {
     fn drop(&mut self) {
-        self.budget.bytes.fetch_sub(self.state.get_mut().bytes, Relaxed);
+        self.budget.bytes.fetch_sub(*self.bytes.get_mut(), Relaxed);
     }
 }
 

@@ -43,6 +43,8 @@ pub struct EngineOptions {
     pub column_block_rows: usize,
     /// How many threads write the files of one checkpoint.
     pub flush_threads: usize,
+    /// How many threads add the rows of one large frame to the memtables.
+    pub apply_threads: usize,
     /// Where the files are.
     pub disk: Arc<dyn Disk>,
 }
@@ -58,6 +60,8 @@ impl EngineOptions {
             segment_bytes: 64 << 20,
             memtable_bytes_max: (96 << 20) * flush_threads.min(MEMTABLE_FACTOR_MAX),
             flush_threads,
+            // The others prepare the next frames meanwhile.
+            apply_threads: common::tasks::threads().div_ceil(2),
             base_cache_bytes: 96 << 20,
             file_bytes: 64 << 20,
             column_cache_bytes: 192 << 20,

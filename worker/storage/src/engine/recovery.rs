@@ -73,6 +73,7 @@ pub(crate) fn open(options: EngineOptions) -> Result<Shared, StorageError> {
         flushed: Mutex::default(),
         sync_marker,
         memtable_bytes_max: options.memtable_bytes_max.into(),
+        apply_threads: options.apply_threads,
         flush_threads: options.flush_threads.max(1),
         disk,
         shards: opened.shards,

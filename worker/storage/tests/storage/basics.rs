@@ -23,6 +23,7 @@ pub(crate) fn options(dir: &Path) -> EngineOptions {
         shards: 4,
         segment_bytes: 64 << 10,
         flush_threads: 4,
+        apply_threads: 4,
         ..EngineOptions::new(dir)
     }
 }
@@ -553,4 +554,41 @@ fn a_view_stays_valid_across_checkpoints() {
     assert_eq!(view.get(TABLE, b"a", Timestamp(15), None).unwrap(), row(10, "1"));
     assert_eq!(view.get(TABLE, b"b", Timestamp(15), None).unwrap(), row(12, "1"));
     assert_eq!(get(&engine, "a", 99), "39=2");
+}
+
+#[test]
+fn threads_apply_a_large_frame_as_one_would() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    let rows = |value: &'static str| {
+        let row =
+            move |n: u32| Change { relation: RelationId(20 + n % 5), ..put(&n.to_string(), value) };
+        (0..5_000).map(row).collect()
+    };
+    let write = |shard, value| (shard, Record::Write { at: Timestamp(5), changes: rows(value) });
+    let dropped = Record::DropRange { relation: RelationId(21), lo: Bytes::new(), hi: None };
+    let frame = vec![
+        write(SHARD, "first"),
+        write(ShardId(2), "other"),
+        write(SHARD, "second"),
+        (SHARD, dropped),
+        write(ShardId(3), "last"),
+    ];
+    engine.append(&[frame]).unwrap();
+    for _ in 0..2 {
+        for n in 0..5_000_u32 {
+            let found = [1, 2, 3].map(|shard| {
+                let (view, key) = (engine.view(ShardId(shard)), n.to_string());
+                match view
+                    .get(RelationId(20 + n % 5), key.as_bytes(), Timestamp::MAX, None)
+                    .unwrap()
+                {
+                    ReadOutcome::Row { value, .. } => value,
+                    _ => Bytes::new(),
+                }
+            });
+            assert_eq!(found, [if n % 5 == 1 { "" } else { "second" }, "other", "last"]);
+        }
+        engine.checkpoint().unwrap();
+    }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use catalog::objects::layouts::{Forecast, Reach};
-use catalog::objects::rebalancing::{Action, Plan, PlanState, Step};
+use catalog::objects::rebalancing::{Action, Plan, PlanState, Step, StepId};
 use catalog::state::CatalogState;
 use common::datum::Datum;
 use common::ids::{CatalogVersion, GroupId};
@@ -56,7 +56,9 @@ pub(crate) fn plans(reading: &Reading<'_>) -> Vec<Row> {
         let progress = if plan.state == PlanState::Done {
             1.0
         } else {
-            seconds(&steps[..plan.steps_done.min(steps.len())]) / seconds(steps)
+            let done = steps.iter().enumerate().filter(|(at, _)| plan.has_done(*at));
+            done.map(|(_, step)| seconds(std::slice::from_ref(step))).fold(0.0, |sum, it| sum + it)
+                / seconds(steps)
         };
         vec![
             big(plan.id.0),
@@ -114,7 +116,10 @@ pub(crate) fn steps(reading: &Reading<'_>) -> Vec<Row> {
         for (at, step) in state.steps(plan.id).iter().enumerate() {
             let (what, from, to) = described(reading, &state, &step.action);
             let step_state = match plan.state {
-                _ if at < plan.steps_done => "done",
+                _ if plan.has_done(at) => "done",
+                _ if state.handover_of(StepId { plan: plan.id, ahead: Some(at) }).is_some() => {
+                    "running"
+                }
                 PlanState::Running | PlanState::Failed if at == plan.steps_done => {
                     plan.state.name()
                 }

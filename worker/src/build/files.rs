@@ -9,8 +9,9 @@ use bytes::Bytes;
 use common::ids::Timestamp;
 use storage::{BuiltFile, FileBuilder, Record, Shape};
 
+use super::local::{Build, CHUNK_BYTES, RunEnd};
+use super::scan::duplicate_in;
 use super::sorted_run::{Batch, SortedEntry, SortedRun};
-use super::{Build, CHUNK_BYTES, RunEnd};
 use crate::commit::Job;
 use crate::error::Result;
 use crate::index::entries::table_key;
@@ -65,7 +66,7 @@ impl Encoder {
 
 impl Build {
     fn file_builder(&self, shape: &Shape) -> FileBuilder {
-        self.core.engine.file_builder(self.maker.storage, shape.clone())
+        self.scanner.core.engine.file_builder(self.maker.storage, shape.clone())
     }
 
     /// Writes a run whose rows were read after the watch began.
@@ -86,7 +87,7 @@ impl Build {
             let (encoded, merged) = tokio::try_join!(encode, merge(run))?;
             (encoder, (batch, run)) = (encoded.1, merged);
             if let Some(existing) = encoded.0 {
-                return Ok(RunEnd::Duplicate(self.duplicate_of(existing)));
+                return Ok(RunEnd::Duplicate(duplicate_in(Some(self.maker.oid), existing)));
             }
             for file in std::mem::take(&mut encoder.full) {
                 if !self.attach(file, watch).await? {
@@ -103,7 +104,7 @@ impl Build {
     /// Sends a file. Returns false if it cannot be attached: after a writer, or if a unique index
     /// has other entries among its keys.
     async fn attach(&self, mut file: BuiltFile, watch: &Watch) -> Result<bool> {
-        let (core, shard) = (&self.core, self.sources[0].shard);
+        let (core, shard) = (&self.scanner.core, self.scanner.sources[0].shard);
         let turn = core.file_senders.turn((shard, self.maker.storage)).await;
         let in_turn = |job: Job| {
             let turn = Arc::clone(&turn);
@@ -118,8 +119,8 @@ impl Build {
         }
         let held = Held::for_statement(&core.locks, 0);
         let (writing, is_alone) =
-            core.writers.enter_to_index(&core.cache, self.table, held.owner(), Some(watch));
-        core.refuse_removed(self.table, Timestamp::MAX)?;
+            core.writers.enter_to_index(&core.cache, self.scanner.table, held.owner(), Some(watch));
+        core.refuse_removed(self.scanner.table, Timestamp::MAX)?;
         let attachment = file.attachment;
         if (self.has_writers && !is_alone)
             || (self.is_unique && self.has_entries(shard, &attachment.lo, &attachment.hi)?)

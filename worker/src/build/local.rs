@@ -1,63 +1,41 @@
-//! Builds a new index over the rows that are there: a local one, or a synchronous global one that
-//! lies in this group with all of its table. Writers that know the index maintain it meanwhile.
-//!
-//! Many rows are read without locks (`scan`), and their entries are sorted (`sorted_run`): written
-//! in order, the table files of one run need no merge.
+//! Builds a new local index over the rows of one partition. Writers that know the index maintain it
+//! meanwhile.
 //!
 //! While the table has had no writer since the run was read, its entries are written as they are:
-//! many of a local index as whole table files (`files`), and others in chunks of rows. A writer
-//! that comes waits for the record that commits one of these. After a writer, each row of a chunk
-//! is locked (and its entry, in a unique index) and read again, so the entry follows the newest
-//! committed state. Locks are only tried: a row that another transaction has locked is taken later,
-//! so that a build never takes part in a deadlock. An entry gets its row's version, which makes the
-//! build idempotent.
+//! many as whole table files (`files`), and others in chunks of rows. A writer that comes waits for
+//! the record that commits one of these. After a writer, each row of a chunk is locked (and its
+//! entry, in a unique index) and read again, so the entry follows the newest committed state. Locks
+//! are only tried: a row that another transaction has locked is taken later, so that a build never
+//! takes part in a deadlock. An entry gets its row's version, which makes the build idempotent.
 //!
 //! Rows are read again in the order of their entries, which is fast only if they fit the caches. So
 //! a long run is given up at the first writer, and its rows are taken in short runs.
-//!
-//! The index has the rows as they are when it is complete, and as they are later. A snapshot from
-//! before that may see older versions of rows that the index never had: as in PostgreSQL, such a
-//! snapshot must not be read through it.
-
-mod files;
-mod global;
-mod scan;
-mod sorted_run;
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
-use catalog::objects::IndexScope;
-use catalog::state::CatalogState;
-use common::ids::{CatalogVersion, Oid, RelationId, ShardId, Timestamp, TransactionId};
+use common::ids::{RelationId, ShardId, Timestamp, TransactionId};
 use futures::{StreamExt, TryStreamExt, stream};
 use rpc::locks::LockMode;
 use rpc::worker_api::WriteOutcome;
 use storage::{Change, Frame, ReadOutcome, Record, ScanRange};
 use tokio::task::JoinHandle;
 
-use self::sorted_run::SortedRun;
+use super::scan::{Built, LOCKED_ATTEMPTS, LOCKED_PAUSE, Scanner, duplicate_in};
+use super::sorted_run::SortedRun;
 use crate::commit::{Job, STAMP};
-use crate::core::{Core, OwnedPartition};
 use crate::error::{Result, WorkerError};
-use crate::index::entries::{Entry, EntryMaker, stored_key, table_key, with_pending_columns};
+use crate::index::entries::{Entry, EntryMaker, stored_key, table_key};
 use crate::locks::writers::{Watch, Writing};
 use crate::locks::{Held, LockKey};
 use crate::read::{after, read};
 use crate::shapes::file_shape;
 
-/// How long transactions from before the index may take to end.
-pub(crate) const OLD_WRITERS_LIMIT: Duration = Duration::from_secs(600);
-/// Between attempts at a row that is locked, and how many there are: ten minutes.
-const LOCKED_PAUSE: Duration = Duration::from_millis(20);
-const LOCKED_ATTEMPTS: u32 = 30_000;
 /// Entries of a chunk, and their bytes. A writer of one of their rows waits for the chunk.
 const CHUNK_ROWS: usize = 2_048;
-const CHUNK_BYTES: usize = 1 << 20;
+pub(super) const CHUNK_BYTES: usize = 1 << 20;
 /// The entries of a chunk that needs no locks.
 const UNLOCKED_CHUNK_ROWS: usize = 4_096;
 /// Chunks of a run that are on their way: while the log takes one, the next is merged and checked.
@@ -65,32 +43,19 @@ const UNLOCKED_CHUNK_ROWS: usize = 4_096;
 const CHUNKS_AT_ONCE: usize = 3;
 /// The log is synced in the background after so many chunks, which leaves little for the end.
 const CHUNKS_PER_SYNC: usize = 12;
-/// So many partitions are built at once, or more if their spans leave cores idle: one is read while
-/// the entries of another are written. Each has a table file in memory.
-const PARTITIONS_AT_ONCE: RangeInclusive<usize> = 2..=8;
-
-/// The rows that were seen, or the duplicate that has ended the work.
-type Built = std::result::Result<u64, WriteOutcome>;
 
 #[derive(Clone)]
-struct Build {
-    core: Arc<Core>,
-    maker: Arc<EntryMaker>,
-    table: RelationId,
+pub(super) struct Build {
+    pub(super) scanner: Scanner,
+    pub(super) maker: Arc<EntryMaker>,
     /// Not so for the index of an open transaction, which has locked the table. Waiting for row
     /// locks could then mean waiting for that transaction itself.
-    has_writers: bool,
-    is_unique: bool,
-    /// For a global index: the state whose partitions its entries go to.
-    global: Option<Arc<CatalogState>>,
-    /// The partitions whose entries are sorted together, in order: for a local index, one.
-    sources: Arc<[OwnedPartition]>,
-    /// Into how many spans their keys are divided. A power of two.
-    spans: usize,
+    pub(super) has_writers: bool,
+    pub(super) is_unique: bool,
 }
 
 /// How the writing of a run has ended.
-enum RunEnd {
+pub(super) enum RunEnd {
     Written,
     Duplicate(WriteOutcome),
     /// Only some of its entries are written.
@@ -114,84 +79,23 @@ struct Chunk {
     later: Vec<Bytes>,
 }
 
-impl Core {
-    /// See [`rpc::worker_api::WorkerApi::build_index`].
-    pub(crate) async fn build_index(
-        self: &Arc<Self>,
-        version: CatalogVersion,
-        oid: Oid,
-    ) -> Result<Built> {
-        let state = self.state(version).await?;
-        let index = state.index(oid).ok_or(WorkerError::UnknownIndex(oid))?;
-        let table = state.table(index.table).ok_or(WorkerError::UnknownIndex(oid))?;
-        let global = (index.scope != IndexScope::Local).then(|| Arc::clone(&state));
-        let is_here = |relation| {
-            state
-                .routes(relation)
-                .is_some_and(|(map, _)| map.partitions.iter().all(|it| it.group == self.id))
-        };
-        if global.is_some() && !(is_here(table.storage) && is_here(index.storage)) {
-            return Err(WorkerError::StaleMap);
-        }
-        let has_writers = state.creator_of(index.storage).is_none();
-        if has_writers {
-            self.writers
-                .wait_for_version(table.storage, state.version(), OLD_WRITERS_LIMIT)
-                .await?;
-        }
-        let maker =
-            Arc::new(EntryMaker::new(&with_pending_columns(&state, &table, &index), &index)?);
-        let (sources, threads) = (self.owned(&state, table.storage), common::tasks::threads());
-        let together = if global.is_some() { sources.len() } else { 1 };
-        let at_once = (threads / scan::SPANS_MIN)
-            .clamp(*PARTITIONS_AT_ONCE.start(), *PARTITIONS_AT_ONCE.end())
-            .min(sources.len() / together.max(1))
-            .max(1);
-        let build = Build {
-            core: Arc::clone(self),
-            maker,
-            table: table.storage,
-            has_writers,
-            is_unique: index.unique,
-            global,
-            sources: sources.into(),
-            spans: (threads / at_once).next_power_of_two().max(scan::SPANS_MIN),
-        };
-        let builds: Vec<_> = build
-            .sources
-            .chunks(together)
-            .map(|sources| Build { sources: sources.into(), ..build.clone() })
-            .collect();
-        let partitions = stream::iter(builds).map(Build::run);
-        let (mut partitions, mut rows) = (partitions.buffer_unordered(at_once), 0);
-        while let Some(built) = partitions.next().await {
-            match built? {
-                Ok(more) => rows += more,
-                duplicate => return Ok(duplicate),
-            }
-        }
-        self.pipeline.sync().await?;
-        Ok(Ok(rows))
-    }
-}
-
 impl Build {
-    async fn run(self) -> Result<Built> {
-        let build = self.clone();
-        let (mut spans, mut rows) = (read(false, move || build.divide()).await?, 0);
+    pub(super) async fn run(self) -> Result<Built> {
+        let (mut spans, mut rows) = (self.scanner.all_spans().await?, 0);
         let mut was_given_up = false;
         while !spans.is_empty() {
-            let watch = self.core.writers.watch(self.table);
+            let watch = self.scanner.core.writers.watch(self.scanner.table);
             let is_undisturbed = || !was_given_up && !self.reads_again(&watch);
-            let (run, scanned) = self.scan_run(spans.clone(), is_undisturbed).await?;
-            let shape = (self.global.is_none() && is_undisturbed())
-                .then(|| file_shape(&self.core.cache.current(), self.maker.storage, scanned.bytes));
+            let (run, scanned) = self.scanner.scan_run(spans.clone(), is_undisturbed).await?;
+            let shape = is_undisturbed().then(|| {
+                file_shape(&self.scanner.core.cache.current(), self.maker.storage, scanned.bytes)
+            });
             let mut later = BTreeSet::new();
             let end = match shape.flatten() {
                 Some(shape) => self.attach_run(run, shape, &watch).await?,
                 None => self.write_run(run, scanned.is_long, &watch, &mut later).await?,
             };
-            self.core.refuse_removed(self.table, Timestamp::MAX)?;
+            self.scanner.core.refuse_removed(self.scanner.table, Timestamp::MAX)?;
             match end {
                 RunEnd::Written => {}
                 RunEnd::Duplicate(duplicate) => return Ok(Err(duplicate)),
@@ -204,7 +108,7 @@ impl Build {
                 return Ok(Err(duplicate));
             }
             for transaction in scanned.undecided {
-                self.core.resolve(transaction).await?;
+                self.scanner.core.resolve(transaction).await?;
             }
             (spans, rows) = (scanned.rest, rows + scanned.rows);
         }
@@ -212,13 +116,8 @@ impl Build {
     }
 
     /// Whether the rows that were read since a watch began must be read again.
-    fn reads_again(&self, watch: &Watch) -> bool {
+    pub(super) fn reads_again(&self, watch: &Watch) -> bool {
         self.has_writers && watch.has_seen_writers()
-    }
-
-    /// The partition of a row.
-    fn source_of(&self, key: &[u8]) -> &OwnedPartition {
-        &self.sources[self.sources[1..].partition_point(|partition| *partition.range.lo <= *key)]
     }
 
     async fn locked_rows(&self, mut later: BTreeSet<Bytes>) -> Result<Option<WriteOutcome>> {
@@ -270,7 +169,7 @@ impl Build {
             unsynced += 1;
             if unsynced >= CHUNKS_PER_SYNC && syncing.as_ref().is_none_or(JoinHandle::is_finished) {
                 // After a failure the last sync fails too.
-                let core = Arc::clone(&self.core);
+                let core = Arc::clone(&self.scanner.core);
                 let sync = async move { _ = core.pipeline.sync().await };
                 (unsynced, syncing) = (0, Some(common::tasks::spawn("index_sync", sync)));
             }
@@ -286,23 +185,20 @@ impl Build {
         watch: Option<&Watch>,
         later: &mut BTreeSet<Bytes>,
     ) -> Result<Option<WriteOutcome>> {
-        let core = &self.core;
+        let core = &self.scanner.core;
         loop {
             let mut held = Held::for_statement(&core.locks, 0);
             let (writing, is_alone) =
-                core.writers.enter_to_index(&core.cache, self.table, held.owner(), watch);
+                core.writers.enter_to_index(&core.cache, self.scanner.table, held.owner(), watch);
             let build = self.clone();
             let take = move || {
                 Ok((build.chunk(&mut source, (!is_alone).then_some(&mut held))?, source, held))
             };
             let (chunk, rest, held) = read(is_alone, take).await?;
-            core.refuse_removed(self.table, Timestamp::MAX)?;
+            core.refuse_removed(self.scanner.table, Timestamp::MAX)?;
             later.extend(chunk.later);
-            let duplicate = match &self.global {
-                Some(state) => self.put_global(state, chunk.entries, held, writing).await?,
-                None => self.put(self.sources[0].shard, chunk.entries, held, writing).await?,
-            };
-            if let Some(duplicate) = duplicate {
+            let shard = self.scanner.sources[0].shard;
+            if let Some(duplicate) = self.put(shard, chunk.entries, held, writing).await? {
                 return Ok(Some(duplicate));
             }
             source = match rest {
@@ -334,7 +230,7 @@ impl Build {
                     && let Some(key) = keys.pop()
                 {
                     let before = chunk.entries.len();
-                    if !self.has_writers || is_free(self.table, &key) {
+                    if !self.has_writers || is_free(self.scanner.table, &key) {
                         self.read_again(key, None, &mut chunk)?;
                     } else {
                         chunk.later.push(key);
@@ -351,7 +247,7 @@ impl Build {
             Source::Run(entries) => {
                 for (version, entry) in std::mem::take(entries) {
                     let key = entry.value.slice_ref(stored_key(&entry.value)?);
-                    if is_free(self.table, &key) {
+                    if is_free(self.scanner.table, &key) {
                         self.read_again(key, Some((version, entry)), &mut chunk)?;
                     } else {
                         chunk.later.push(key);
@@ -376,9 +272,14 @@ impl Build {
         known: Option<(Timestamp, Entry)>,
         chunk: &mut Chunk,
     ) -> Result<()> {
-        let partition = self.source_of(&key);
+        let partition = &self.scanner.sources[0];
         match (
-            self.core.engine.view(partition.shard).get(self.table, &key, Timestamp::MAX, None)?,
+            self.scanner.core.engine.view(partition.shard).get(
+                self.scanner.table,
+                &key,
+                Timestamp::MAX,
+                None,
+            )?,
             known,
         ) {
             (ReadOutcome::Missing, _) => {}
@@ -431,7 +332,7 @@ impl Build {
             |(at, count)| Record::Write { at, changes: changes.by_ref().take(count).collect() };
         let frame: Frame = runs.into_iter().map(record).map(|record| (shard, record)).collect();
         // The locks must outlast the write, also if this is dropped.
-        let (core, mut hidden) = (Arc::clone(&self.core), Vec::new());
+        let (core, mut hidden) = (Arc::clone(&self.scanner.core), Vec::new());
         let written = common::tasks::spawn("index_entries", async move {
             (core.pipeline.submit(Job::plain(frame).buffered()).await, held, writing)
         });
@@ -445,7 +346,7 @@ impl Build {
         }
         if !hidden.is_empty() {
             let frame = vec![(shard, Record::Write { at: STAMP, changes: hidden })];
-            self.core.pipeline.submit(Job::stamped(frame).holding(held, writing)).await?;
+            self.scanner.core.pipeline.submit(Job::stamped(frame).holding(held, writing)).await?;
         }
         Ok(None)
     }
@@ -478,7 +379,7 @@ impl Build {
             if let Some(existing) = existing.map(|value| table_key(&value)).transpose()?
                 && existing != stored_key(&entry.value)?
             {
-                return Ok(Err(self.duplicate_of(existing)));
+                return Ok(Err(duplicate_in(Some(self.maker.oid), existing)));
             }
         }
         let mut is_new = is_new.into_iter();
@@ -487,15 +388,13 @@ impl Build {
     }
 
     /// Whether any entry was written in `lo..hi`, which mostly none was.
-    fn has_entries(&self, shard: ShardId, lo: &[u8], hi: &[u8]) -> Result<bool> {
+    pub(super) fn has_entries(&self, shard: ShardId, lo: &[u8], hi: &[u8]) -> Result<bool> {
         let range = ScanRange { relation: self.maker.storage, lo, hi: Some(hi), reverse: false };
-        Ok(self.core.engine.view(shard).has_changed(range, Timestamp::MIN, TransactionId(0))?)
-    }
-
-    /// The outcome of a build that has found another row with the entry of the `existing` one.
-    fn duplicate_of(&self, existing: Bytes) -> WriteOutcome {
-        let constraint = Some(self.maker.oid);
-        WriteOutcome::Duplicate { at: (0, 0), constraint, existing, is_contested: false }
+        Ok(self.scanner.core.engine.view(shard).has_changed(
+            range,
+            Timestamp::MIN,
+            TransactionId(0),
+        )?)
     }
 
     async fn newest(
@@ -505,10 +404,12 @@ impl Build {
         key: &[u8],
     ) -> Result<Option<Bytes>> {
         loop {
-            match self.core.engine.view(shard).get(relation, key, Timestamp::MAX, None)? {
+            match self.scanner.core.engine.view(shard).get(relation, key, Timestamp::MAX, None)? {
                 ReadOutcome::Missing => return Ok(None),
                 ReadOutcome::Row { value, .. } => return Ok(Some(value)),
-                ReadOutcome::Undecided(transaction) => self.core.resolve(transaction).await?,
+                ReadOutcome::Undecided(transaction) => {
+                    self.scanner.core.resolve(transaction).await?
+                }
             }
         }
     }

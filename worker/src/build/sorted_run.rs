@@ -1,20 +1,54 @@
-//! The index entries of many rows, in the order of their keys.
+//! The entries that many rows give, in the order of their keys.
 //!
-//! An entry is a record of a [`Sorter`]. Its value follows the version of its row, and a byte that
-//! says whether it is unique.
+//! An entry is a record of a [`Sorter`]. Its key follows a byte that is 1 if it lies before the
+//! run's first key. Its value follows the version of its row, and a byte that says whether it is
+//! unique.
 
 use batch::memory::{Sorted, Sorter};
 use bytes::{Buf, BufMut, Bytes};
 use common::ids::{PartitionId, Timestamp};
+use storage::RowLayout;
 
 use crate::error::Result;
 use crate::index::entries::{Entry, EntryMaker};
 
 const HEADER_BYTES: usize = size_of::<Timestamp>() + 1;
 
+/// The key, the version and the bytes of a row.
+pub(super) type Row<'a> = (&'a [u8], Timestamp, &'a [u8]);
+
+/// Makes the entries of a new key space from the rows of a table.
+pub(super) trait Maker: Send + Sync {
+    /// The columns that it reads, unless it needs whole rows.
+    fn columns(&self) -> Option<RowLayout>;
+
+    fn add_row(&self, entries: &mut Collector, partition: PartitionId, row: Row<'_>) -> Result<()>;
+}
+
+impl Maker for EntryMaker {
+    fn columns(&self) -> Option<RowLayout> {
+        Some(self.layout())
+    }
+
+    fn add_row(&self, entries: &mut Collector, partition: PartitionId, row: Row<'_>) -> Result<()> {
+        let (key, version, row) = row;
+        if self.is_plain() {
+            return entries.add(version, |out| self.write_plain(partition, key, row, out));
+        }
+        self.entries(partition, key, row)?.iter().try_for_each(|entry| {
+            entries.add(version, |out| {
+                out.extend_from_slice(&entry.key);
+                out.extend_from_slice(&entry.value);
+                Ok((entry.key.len(), entry.unique))
+            })
+        })
+    }
+}
+
 /// Adds entries to a sort, on one thread.
 pub(super) struct Collector {
     sorter: Sorter,
+    first_key: Bytes,
     /// The size of its keys and values.
     pub(super) bytes: usize,
     /// The entry that is being made.
@@ -22,30 +56,25 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    pub(super) fn new(sorter: &Sorter) -> Self {
-        Self { sorter: sorter.fork(), bytes: 0, entry: Vec::new() }
+    pub(super) fn new(sorter: &Sorter, first_key: &Bytes) -> Self {
+        Self { sorter: sorter.fork(), first_key: first_key.clone(), bytes: 0, entry: Vec::new() }
     }
 
-    /// Adds all entries of a row of this version.
-    pub(super) fn add_row(
+    /// Adds an entry of a row of this version. `write` appends its key and its value, and returns
+    /// the length of the key and whether that is unique.
+    #[inline]
+    pub(super) fn add(
         &mut self,
-        maker: &EntryMaker,
-        partition: PartitionId,
-        (key, version, row): (&[u8], Timestamp, &[u8]),
+        version: Timestamp,
+        write: impl FnOnce(&mut Vec<u8>) -> Result<(usize, bool)>,
     ) -> Result<()> {
-        let mut add = |key: &[u8], value: &[u8], is_unique: bool| {
-            let mut header = [u8::from(is_unique); HEADER_BYTES];
-            header.as_mut_slice().put_u64_le(version.0);
-            self.bytes += key.len() + value.len();
-            Ok(self.sorter.push(&[key], &[&header, value])?)
-        };
-        if !maker.is_plain() {
-            let entries = maker.entries(partition, key, row)?;
-            return entries.iter().try_for_each(|it| add(&it.key, &it.value, it.unique));
-        }
         self.entry.clear();
-        let (key_len, is_unique) = maker.write_plain(partition, key, row, &mut self.entry)?;
-        add(&self.entry[..key_len], &self.entry[key_len..], is_unique)
+        let (key_len, is_unique) = write(&mut self.entry)?;
+        let (key, value) = self.entry.split_at(key_len);
+        let mut header = [u8::from(is_unique); HEADER_BYTES];
+        header.as_mut_slice().put_u64_le(version.0);
+        self.bytes += self.entry.len();
+        Ok(self.sorter.push(&[&[u8::from(*key < *self.first_key)], key], &[&header, value])?)
     }
 
     /// Hands its entries to the sort. Blocks.
@@ -80,7 +109,7 @@ impl Batch {
     pub(super) fn iter(&self) -> impl Iterator<Item = SortedEntry<'_>> {
         let mut start = 0;
         self.ends.iter().map(move |(middle, end)| {
-            let key = &self.bytes[std::mem::replace(&mut start, *end)..*middle];
+            let key = &self.bytes[std::mem::replace(&mut start, *end) + 1..*middle];
             let (mut header, value) = self.bytes[*middle..*end].split_at(HEADER_BYTES);
             let (version, is_unique) = (Timestamp(header.get_u64_le()), header.get_u8() != 0);
             SortedEntry { key, value, version, is_unique }
@@ -140,15 +169,29 @@ impl SortedRun {
 mod tests {
     use super::*;
 
+    fn run_of(keys: &[u8], first_key: u8) -> impl FnMut(usize) -> Vec<u8> {
+        let sorter = Sorter::new("entries");
+        let mut entries = Collector::new(&sorter, &vec![first_key].into());
+        for key in keys {
+            let write = |out: &mut Vec<u8>| {
+                out.push(*key);
+                Ok((1, true))
+            };
+            entries.add(Timestamp::MIN, write).unwrap();
+        }
+        entries.finish().unwrap();
+        let mut run = SortedRun::new(sorter).unwrap();
+        move |count| run.take(count, usize::MAX).unwrap().iter().map(|it| it.key[0]).collect()
+    }
+
     #[test]
     fn a_duplicate_shows_within_one_batch() {
-        let mut sorter = Sorter::new("entries");
-        for key in [1, 2, 2, 2, 3, 4] {
-            sorter.push(&[&[key]], &[&[0; HEADER_BYTES]]).unwrap();
-        }
-        let mut run = SortedRun::new(sorter).unwrap();
-        let mut keys =
-            || run.take(2, usize::MAX).unwrap().iter().map(|it| it.key[0]).collect::<Vec<_>>();
-        assert_eq!([keys(), keys(), keys(), keys()], [vec![1, 2, 2], vec![2, 3], vec![4], vec![]]);
+        let mut take = run_of(&[1, 2, 2, 2, 3, 4], 0);
+        assert_eq!([2; 4].map(&mut take), [vec![1, 2, 2], vec![2, 3], vec![4], vec![]]);
+    }
+
+    #[test]
+    fn a_run_begins_at_its_first_key_and_ends_with_the_lower_ones() {
+        assert_eq!(run_of(&[4, 1, 3, 2, 5], 3)(9), [3, 4, 5, 1, 2]);
     }
 }

@@ -1,0 +1,156 @@
+//! The groups of a table build its global indexes, rewrite it and copy it from a template.
+
+use tests::client::{Address, Client};
+use tests::partita_clauses::without_partita_clauses;
+use tests::postgres::Postgres;
+
+use super::{on_one_process, on_three_nodes, outcome, sessions};
+use crate::cluster::replication::load::under_load;
+use crate::cluster::replication::run;
+
+const TABLE: &str = "
+    CREATE TABLE t (id int PRIMARY KEY, code int, tag int, at timestamp, note text)
+        PARTITION BY HASH (id) WITH (partitions = 5);
+    INSERT INTO t SELECT g, g, g % 7, timestamp '2024-01-01' + g * interval '1 h', md5(g::text)
+        FROM generate_series(1, 12000) g";
+const INDEXES: &str = "
+    CREATE UNIQUE INDEX t_code ON t (code); CREATE INDEX t_tag ON t (tag) INCLUDE (note);
+    CREATE INDEX t_words ON t USING gin (to_tsvector('simple', note));
+    CREATE FUNCTION half(bigint) RETURNS bigint IMMUTABLE LANGUAGE plpgsql
+        AS 'BEGIN RETURN $1 / 2; END'";
+
+#[track_caller]
+fn verify_indexes(client: &mut Client) {
+    let faults =
+        "SELECT indexrelid::regclass, v.* FROM pg_index, partita.verify_index(indexrelid) v
+                  WHERE indrelid = 't'::regclass AND NOT indisprimary";
+    assert_eq!(run(client, faults), "");
+}
+
+fn build_beside_writers(addresses: &[Address]) {
+    let mut writers = sessions(addresses, 4);
+    let mut owner = writers.remove(0);
+    run(&mut owner, TABLE);
+    // Each writer has its own rows. It exchanges their codes, and replaces one by a new row.
+    let write = |client: &mut Client, at: usize| {
+        let [one, other] = [0, 2000].map(|base| 1 + 4000 * at + base + rand::random_range(0..2000));
+        let exchange = format!(
+            "DO $$ DECLARE a t; b t; BEGIN DELETE FROM t WHERE id = {one} RETURNING * INTO a;
+             SELECT * INTO b FROM t WHERE id = {other};
+             UPDATE t SET code = a.code, tag = tag + 1, note = 'x' WHERE id = {other};
+             INSERT INTO t VALUES ({one}, b.code, a.tag); END $$"
+        );
+        run(client, &exchange);
+        Ok(())
+    };
+    under_load(writers, write, |load| {
+        for _ in 0..2 {
+            for index in ["UNIQUE INDEX i ON t (code) INCLUDE (note)", "INDEX i ON t (tag)"] {
+                let shape = "scope = global, maintenance = sync, partitions = 4";
+                run(&mut owner, &format!("CREATE {index} WITH ({shape})"));
+                load.await_progress();
+                verify_indexes(&mut owner);
+                run(&mut owner, "DROP INDEX i");
+            }
+        }
+    });
+    run(&mut owner, "UPDATE t SET code = 0 WHERE id IN (1, 2, 3, 4, 5, 6)");
+    for begin in ["", "BEGIN;"] {
+        let build = format!("{begin} CREATE UNIQUE INDEX ON t (code)");
+        assert_eq!(outcome(&mut owner, &build).unwrap_err(), "23505");
+    }
+}
+
+#[test]
+fn a_global_index_is_built_beside_writers_on_one_process() {
+    on_one_process(build_beside_writers);
+}
+
+#[test]
+fn a_global_index_is_built_beside_writers_on_three_nodes() {
+    on_three_nodes(build_beside_writers);
+}
+
+/// Each is a transaction, with whether its rows pass through the session.
+const REWRITES: [(&str, bool); 13] = [
+    ("ALTER TABLE t ALTER id TYPE bigint, ALTER code TYPE bigint", false),
+    ("SET LOCAL TimeZone = 'Asia/Tokyo'; ALTER TABLE t ALTER at TYPE timestamptz", false),
+    (
+        "ALTER TABLE t ADD twice bigint GENERATED ALWAYS AS (2 * code) STORED CHECK (twice > 1)",
+        false,
+    ),
+    ("ALTER TABLE t ADD token uuid UNIQUE DEFAULT gen_random_uuid()", true),
+    ("ALTER TABLE t DROP token, ALTER id TYPE int USING 12001 - id", false),
+    ("ALTER TABLE t ALTER id TYPE int USING id / 2", true),
+    ("ALTER TABLE t ALTER tag TYPE int USING nullif(id, 11000), ALTER tag SET NOT NULL", true),
+    ("ALTER TABLE t ALTER note TYPE varchar(31)", true),
+    (
+        "ALTER TABLE t ALTER tag TYPE text; CREATE INDEX ON t (at); UPDATE t SET tag = 'u' WHERE id = 5",
+        true,
+    ),
+    ("SAVEPOINT s; ALTER TABLE t ALTER note TYPE text USING ''; ROLLBACK TO s", false),
+    ("DELETE FROM t WHERE id = 1; ALTER TABLE t ALTER tag TYPE varchar(3)", true),
+    ("ALTER TABLE t ALTER tag TYPE bigint USING half(id)", true),
+    ("CREATE INDEX ON t (half(id)); ALTER TABLE t ALTER id TYPE bigint", true),
+];
+
+fn rewrite_as_postgresql(addresses: &[Address]) {
+    let postgres = Postgres::start();
+    let mut clients = [postgres.address(), &addresses[0]].map(|it| Client::connect(it).unwrap());
+    clients[0].execute(&without_partita_clauses(TABLE)).unwrap();
+    run(&mut clients[1], TABLE);
+    clients
+        .iter_mut()
+        .for_each(|client| _ = run(client, &format!("SET TimeZone = UTC; {INDEXES}")));
+    let digest = "SELECT md5(string_agg(row(id, code, tag, at, note)::text, '' ORDER BY id)),
+                  (SELECT id FROM t WHERE code = 77), (SELECT code FROM t WHERE id = 78) FROM t";
+    let levels = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"].into_iter().cycle();
+    for ((change, may_use_session), level) in REWRITES.into_iter().zip(levels) {
+        let [expected, found] = clients.each_mut().map(|client| {
+            let changed = outcome(client, &format!("BEGIN ISOLATION LEVEL {level}; {change}"));
+            // A transaction that has sent no row to a group has no id yet.
+            let has_written = run(client, "SELECT pg_current_xact_id_if_assigned() IS NOT NULL");
+            let inside = run(client, digest);
+            run(client, "COMMIT");
+            ((changed, inside, run(client, digest)), has_written)
+        });
+        assert_eq!(found.0, expected.0, "{change}");
+        assert!(may_use_session || found.1 == "f", "{change}");
+        verify_indexes(&mut clients[1]);
+    }
+}
+
+#[test]
+fn rewrites_give_the_rows_and_errors_of_postgresql_on_one_process() {
+    on_one_process(rewrite_as_postgresql);
+}
+
+#[test]
+fn rewrites_give_the_rows_and_errors_of_postgresql_on_three_nodes() {
+    on_three_nodes(rewrite_as_postgresql);
+}
+
+#[test]
+fn a_large_template_is_copied_with_its_indexes_on_one_process() {
+    on_one_process(|addresses| {
+        let open = |database: &str| {
+            let address = Address { database: database.to_owned(), ..addresses[0].clone() };
+            Client::connect(&address).unwrap()
+        };
+        let mut owner = sessions(addresses, 1).remove(0);
+        run(&mut owner, "CREATE DATABASE original");
+        let mut original = open("original");
+        run(&mut original, &format!("{TABLE}; {INDEXES}; CREATE UNIQUE INDEX ON t (half(2 * id))"));
+        run(&mut original, "ALTER TABLE t ADD late int DEFAULT 4; DELETE FROM t WHERE id % 9 = 0");
+        let digest = "SELECT md5(string_agg(t::text, '' ORDER BY id)) FROM t";
+        let expected = run(&mut original, digest);
+        drop(original);
+        run(&mut owner, "CREATE DATABASE copy TEMPLATE original");
+        run(&mut owner, "DROP DATABASE original");
+        let mut copy = open("copy");
+        assert_eq!(run(&mut copy, digest), expected);
+        assert_eq!(run(&mut copy, "SELECT code FROM t WHERE half(2 * id) = 77"), "77");
+        assert_eq!(outcome(&mut copy, "INSERT INTO t VALUES (0, 5)").unwrap_err(), "23505");
+        verify_indexes(&mut copy);
+    });
+}
