@@ -110,6 +110,20 @@ fn a_cluster_that_was_killed() {
     }
 }
 
+#[test]
+fn one_process_that_was_killed_during_moves_and_after_a_large_build() {
+    let directory = unpack("format-15", "bulk");
+    assert_checks(&directory.path().join("data"));
+    let partita = Partita::start(directory.path(), 4).unwrap();
+    let client = &mut Client::connect(partita.address()).unwrap();
+    assert_eq!(run(client, "SELECT count(*), sum(length(note)) FROM wide"), "3000|3010893");
+    assert_eq!(run(client, "SELECT * FROM partita.verify_index('wide_note')"), "");
+    await_rows(client, "SELECT DISTINCT state FROM partita.rebalance_plans", "done");
+    let workers = "SELECT worker FROM partita.partitions WHERE relation = 'moved'::regclass";
+    assert_eq!(run(client, &format!("{workers} ORDER BY 1")), "1 2 3 4");
+    assert_eq!(run(client, "SELECT count(*), sum(n) FROM moved"), "100|5050");
+}
+
 /// The fixture has 3,000 rows `{"n": id}`, and a GIN index that is a definition alone.
 #[test]
 fn a_gin_index_without_entries_gets_them() {

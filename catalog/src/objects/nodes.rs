@@ -273,6 +273,8 @@ impl ClusterSettings {
     pub const REPLICAS: u32 = 3;
     /// The most copies that can be asked for.
     pub const REPLICAS_MAX: u32 = 9;
+    /// The default of [`Self::rebalance_rate_kb`].
+    pub const RATE_PER_NODE_KB: u64 = 32 << 10;
 }
 
 /// Those of a cluster from before replication.
@@ -315,7 +317,7 @@ fn default_verify_interval() -> u64 {
 }
 
 fn default_rebalance_rate() -> u64 {
-    32 << 10
+    ClusterSettings::RATE_PER_NODE_KB
 }
 
 /// What the cluster does when it is uneven.

@@ -31,6 +31,8 @@ use crate::state::rebalancing::PlanChange;
 
 /// Before a step that is held up, or has met an error, is tried again.
 const PAUSE: Duration = Duration::from_millis(200);
+/// The same for a step that has begun early, and has filled a disk or passed a limit.
+const EARLY_FAILURE_PAUSE: Duration = Duration::from_secs(10);
 /// A plan fails when a step has met nothing but errors for this long.
 const FAILURE_LIMIT: Duration = Duration::from_secs(300);
 /// Between the beginning of a handover and its seal, so that the coordinators hear of it first.
@@ -58,11 +60,15 @@ pub(super) struct Executor {
     throttle: Throttle,
     /// Since when each unfinished index has held a handover up.
     building: Mutex<BTreeMap<Oid, Instant>>,
+    /// Handovers whose seal has failed take turns. Two closed gates can each hold back a
+    /// transaction for which the other waits.
+    sealing: tokio::sync::Mutex<()>,
 }
 
 impl Executor {
     pub(super) fn new(service: Arc<CatalogService>, directory: Arc<dyn WorkerDirectory>) -> Self {
-        Self { service, directory, throttle: Throttle::default(), building: Mutex::default() }
+        let (throttle, building, sealing) = Default::default();
+        Self { service, directory, throttle, building, sealing }
     }
 
     /// Runs the steps of the plans as they become [due](schedule).
@@ -101,16 +107,20 @@ impl Executor {
             tracing::debug!(plan = %id, %error, "a step of a plan is tried again");
             let is_final = error.sqlstate == SqlState::PROGRAM_LIMIT_EXCEEDED
                 || error.sqlstate == SqlState::DISK_FULL;
-            let change = match is_final
-                || failing_since.get_or_insert_with(Instant::now).elapsed() > FAILURE_LIMIT
-            {
+            let is_late = failing_since.get_or_insert_with(Instant::now).elapsed() > FAILURE_LIMIT;
+            // A step that has begun early leaves its workers to the earlier ones, and fails last.
+            let is_early = position != plan.steps_done;
+            let change = match !is_early && (is_final || is_late) {
                 true => Some(failure(id, error.into_fields().message)),
                 false => self.service.state().handover_of(step).map(|_| PlanChange::Abort(step)),
             };
             if let Err(error) = self.change(id, |_| change) {
                 tracing::warn!(plan = %id, %error, "a handover could not be ended");
             }
-            sleep(PAUSE).await;
+            sleep(if is_early && is_final { EARLY_FAILURE_PAUSE } else { PAUSE }).await;
+            if is_early {
+                return (id, position);
+            }
         }
     }
 
@@ -145,6 +155,9 @@ impl Executor {
             Next::Gone(why)
                 if plan.kind == PlanKind::Manual || action.and_then(Action::relation).is_none() =>
             {
+                if step.ahead.is_some_and(|position| position != plan.steps_done) {
+                    return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, why));
+                }
                 self.change(id, |_| Some(failure(id, why)))
             }
             Next::Done | Next::Gone(_) => self.change(id, |_| Some(PlanChange::Skip(step))),
@@ -260,6 +273,7 @@ impl Executor {
             let patience_ms = (PATIENCE.start() << (failures / FAILURES_PER_DOUBLING).min(16))
                 .max(needed_ms)
                 .min(*PATIENCE.end());
+            let turn = if failures > 0 { Some(self.sealing.lock().await) } else { None };
             let asked = Instant::now();
             let seal =
                 HandoverRequest::Seal { handover: handover.id, attempt, patience_ms, evicts };
@@ -276,6 +290,7 @@ impl Executor {
                     needed_ms =
                         took_ms.saturating_sub(patience_ms).min(PATIENCE_GROWTH_MAX * patience_ms);
                     self.change(id, |_| Some(PlanChange::Retry(handover.step())))?;
+                    drop(turn);
                     failures += 1;
                     sleep(Duration::from_millis(4 * u64::from(patience_ms))).await;
                 }

@@ -343,11 +343,16 @@ pub(super) fn is_current(state: &CatalogState, handover: &Handover) -> bool {
 /// group takes part in two, so that each group deals with one at a time.
 pub(super) fn meets_handover(state: &CatalogState, handover: &Handover) -> bool {
     state.handovers().any(|other| {
-        handover.parts.iter().any(|part| other.has_relation(part.relation))
-            && (!state.is_upgraded()
-                || other.concerns(handover.from)
-                || other.concerns(handover.to))
+        let shares_group = other.concerns(handover.from) || other.concerns(handover.to);
+        let mut common = handover.parts.iter().filter(|part| other.has_relation(part.relation));
+        common.any(|part| shares_group || !may_overlap(state, part.relation))
     })
+}
+
+/// Whether a relation can have several handovers. Each switch of an asynchronous index makes all
+/// its feeds begin again, so they need time between two.
+pub(super) fn may_overlap(state: &CatalogState, relation: RelationId) -> bool {
+    state.is_upgraded() && state.asynchronous_indexes().all(|index| index.storage != relation)
 }
 
 /// Whether a schema change is under way that a switch would upset.

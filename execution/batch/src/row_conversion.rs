@@ -10,7 +10,7 @@ use common::msgpack;
 use common::row::{decode_row, encode_row};
 use common::sqlstate::SqlState;
 use common::types::{Scalar, SqlType};
-use datafusion::logical_expr::Expr;
+use datafusion::logical_expr::{Expr, Volatility};
 use functions::context::SessionSettings;
 use functions::effects::{has_part, waits};
 use functions::evaluation::call_order::RowCalls;
@@ -78,8 +78,19 @@ impl<E> RowConversion<E> {
 impl RowConversion<Expr> {
     /// Fails for an expression that only a coordinator can compute.
     pub fn encode(self, settings: &SessionSettings) -> Result<Bytes, Report> {
+        // A call that is repeated must meet the rows of the first, and not add them again.
+        let is_in_key = |(at, _): &(usize, Expr)| self.key_positions.contains(at);
+        let has_generated_key = self.generated.iter().any(is_in_key);
+        if self.values.iter().any(|it| it.1.is_volatile() && (has_generated_key || is_in_key(it))) {
+            return Err(Report::unsupported("a volatile key at a row's owner"));
+        }
+        // Plans compute a stable call without columns beforehand, so a worker may not know how.
         let is_bound = |part: &Expr| match part {
-            Expr::ScalarFunction(call) => needs_coordinator(&call.func),
+            Expr::ScalarFunction(call) => {
+                needs_coordinator(&call.func)
+                    || (call.func.signature().volatility == Volatility::Stable
+                        && !part.any_column_refs())
+            }
             _ => false,
         };
         let encoded = self.map(|expr, _, _| {
@@ -105,7 +116,9 @@ impl RowConversion<RowExpression> {
         let settings = SessionSettings::from_bytes(&settings)
             .ok_or_else(|| Report::internal("the settings of a conversion cannot be read"))?;
         encoded.map(|code, read, ty| {
-            let expr = stored_expression::decode(&code)?;
+            // This process may not know a type that the open transaction has created.
+            let expr = stored_expression::decode(&code)
+                .map_err(|error| Report::unsupported(&error.message))?;
             RowExpression::compile(&expr, &[(ROW, read)], &[], ty, &settings)
         })
     }

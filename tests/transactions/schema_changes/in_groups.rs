@@ -72,7 +72,7 @@ fn a_global_index_is_built_beside_writers_on_three_nodes() {
 }
 
 /// Each is a transaction, with whether its rows pass through the session.
-const REWRITES: [(&str, bool); 13] = [
+const REWRITES: [(&str, bool); 14] = [
     ("ALTER TABLE t ALTER id TYPE bigint, ALTER code TYPE bigint", false),
     ("SET LOCAL TimeZone = 'Asia/Tokyo'; ALTER TABLE t ALTER at TYPE timestamptz", false),
     (
@@ -80,14 +80,15 @@ const REWRITES: [(&str, bool); 13] = [
         false,
     ),
     ("ALTER TABLE t ADD token uuid UNIQUE DEFAULT gen_random_uuid()", true),
-    ("ALTER TABLE t DROP token, ALTER id TYPE int USING 12001 - id", false),
+    ("ALTER TABLE t DROP token, ALTER id TYPE int USING 1001 - id", false),
     ("ALTER TABLE t ALTER id TYPE int USING id / 2", true),
-    ("ALTER TABLE t ALTER tag TYPE int USING nullif(id, 11000), ALTER tag SET NOT NULL", true),
+    ("ALTER TABLE t ALTER tag TYPE int USING nullif(id, 900), ALTER tag SET NOT NULL", true),
     ("ALTER TABLE t ALTER note TYPE varchar(31)", true),
     (
         "ALTER TABLE t ALTER tag TYPE text; CREATE INDEX ON t (at); UPDATE t SET tag = 'u' WHERE id = 5",
         true,
     ),
+    ("ALTER TABLE t ALTER note TYPE text USING current_schema() || note", true),
     ("SAVEPOINT s; ALTER TABLE t ALTER note TYPE text USING ''; ROLLBACK TO s", false),
     ("DELETE FROM t WHERE id = 1; ALTER TABLE t ALTER tag TYPE varchar(3)", true),
     ("ALTER TABLE t ALTER tag TYPE bigint USING half(id)", true),
@@ -97,8 +98,9 @@ const REWRITES: [(&str, bool); 13] = [
 fn rewrite_as_postgresql(addresses: &[Address]) {
     let postgres = Postgres::start();
     let mut clients = [postgres.address(), &addresses[0]].map(|it| Client::connect(it).unwrap());
-    clients[0].execute(&without_partita_clauses(TABLE)).unwrap();
-    run(&mut clients[1], TABLE);
+    let table = TABLE.replace("12000", "1000");
+    clients[0].execute(&without_partita_clauses(&table)).unwrap();
+    run(&mut clients[1], &table);
     clients
         .iter_mut()
         .for_each(|client| _ = run(client, &format!("SET TimeZone = UTC; {INDEXES}")));
@@ -152,5 +154,22 @@ fn a_large_template_is_copied_with_its_indexes_on_one_process() {
         assert_eq!(run(&mut copy, "SELECT code FROM t WHERE half(2 * id) = 77"), "77");
         assert_eq!(outcome(&mut copy, "INSERT INTO t VALUES (0, 5)").unwrap_err(), "23505");
         verify_indexes(&mut copy);
+    });
+}
+
+#[test]
+fn indexes_that_follow_the_log_get_the_rewritten_rows_on_one_process() {
+    on_one_process(|addresses| {
+        let client = &mut sessions(addresses, 1)[0];
+        run(client, &format!("{TABLE}; CREATE EXTENSION vector"));
+        run(client, "DELETE FROM t WHERE id > 3000; ALTER TABLE t ADD v vector(2)");
+        run(client, "CREATE INDEX ON t USING hnsw (v vector_l2_ops)");
+        run(client, "ALTER TABLE t ALTER v TYPE vector(2) USING ARRAY[id, tag]");
+        let nearest = "SELECT id FROM t ORDER BY v <-> '[2900, 2]' LIMIT 1";
+        assert_eq!(run(client, nearest), "2900");
+        run(client, "CREATE INDEX ON t (code) WITH (scope = global, maintenance = async)");
+        run(client, "ALTER TABLE t ALTER code TYPE bigint USING -code");
+        assert_eq!(run(client, "SELECT count(*) FROM t WHERE code IN (-1, -1500, -3000)"), "3");
+        assert_eq!(run(client, "SELECT * FROM partita.verify_index('t_code_idx')"), "");
     });
 }

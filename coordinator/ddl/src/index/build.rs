@@ -175,8 +175,7 @@ async fn own_entries(
     let is_written = session.transaction.has_written(table.storage);
     match &index.scope {
         _ if is_own && !is_written => Ok(()),
-        // Its feed begins when the transaction has committed; until it is complete, the table is
-        // read instead.
+        // Until its feed has completed it, the table is read instead.
         IndexScope::Global { maintenance: Maintenance::Async, .. } => {
             transactional_build::check_rows(session, &state, &table, &index).await
         }

@@ -93,7 +93,7 @@ pub(crate) async fn write_entries(
 }
 
 /// Fails if a row can have no entry in a new asynchronous index, whose feed would leave it out.
-pub(crate) async fn check_rows(
+pub(super) async fn check_rows(
     session: &SessionState,
     state: &CatalogState,
     table: &Arc<Table>,

@@ -13,7 +13,7 @@ use catalog::state::CatalogState;
 use common::error::Report;
 use common::ids::Timestamp;
 use executor::session::SessionState;
-use futures::future::join_all;
+use futures::future::try_join_all;
 use rpc::build_api::CopyRows;
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use txn::maintenance::owners;
@@ -21,13 +21,14 @@ use txn::maintenance::owners;
 use crate::index::build::{build_in_groups, could_not_create};
 
 /// Whether groups can copy a table. They see neither the transaction's own writes, nor rows in a
-/// key space that it has created.
+/// key space that it has created. And the feed of an asynchronous index would take the new rows for
+/// older than its own snapshot, and leave them out.
 pub(crate) fn is_possible(session: &SessionState, state: &CatalogState, from: &Table) -> bool {
     state.is_upgraded()
         && session.schema_changes.as_ref().is_some_and(|changes| !changes.has_made(from))
         && !session.transaction.has_written(from.storage)
         && from.mirroring.is_none()
-        && state.indexes_of(from).all(|index| index.state == IndexState::Ready)
+        && state.indexes_of(from).all(|it| it.state == IndexState::Ready && !it.is_asynchronous())
 }
 
 /// Copies the rows, and answers their number. `source` and `target` are the states that have the
@@ -58,10 +59,9 @@ pub(crate) async fn copy(
         let leader = coordinator.leader(group);
         async move { leader?.maintenance(MaintenanceRequest::CopyRows(request)).await }
     });
-    // All groups end before an error drops the copy.
     let mut rows = 0;
-    for copied in join_all(copies).await {
-        let MaintenanceReply::CopiedRows(more) = copied? else {
+    for copied in try_join_all(copies).await? {
+        let MaintenanceReply::CopiedRows(more) = copied else {
             return Err(Report::internal("not an answer to the copy of rows"));
         };
         rows += more;
@@ -74,11 +74,10 @@ pub(crate) async fn copy(
     Ok(rows)
 }
 
-/// An asynchronous index is left to its feed. A vector index has no entries, but its expressions
-/// must not fail for any row.
+/// A vector index has no entries, but its expressions must not fail for any row.
 fn is_built_by_groups(index: &Index) -> bool {
     let computes = index.is_vector() && index.computations().next().is_some();
     let has_entries = index.has_entries()
         || (index.scope == IndexScope::Local && (is_inverted(index) || computes));
-    has_entries && !index.is_asynchronous() && !index.calls_routines()
+    has_entries && !index.calls_routines()
 }

@@ -375,12 +375,8 @@ async fn fill_in_groups(
     let state = session.state();
     let rows = copy_in_groups::copy(session, (&state, old), (&state, hidden), Some(conversion));
     let rows = rows.await?;
-    for index in state.indexes_of(hidden).filter(|index| index.has_entries()) {
-        if index.is_asynchronous() {
-            transactional_build::check_rows(session, &state, hidden, index).await?;
-        } else if index.calls_routines() {
-            transactional_build::write_entries(session, &state, hidden, index).await?;
-        }
+    for index in state.indexes_of(hidden).filter(|it| it.has_entries() && it.calls_routines()) {
+        transactional_build::write_entries(session, &state, hidden, index).await?;
     }
     session.transaction.note_filled(hidden.storage);
     Ok(rows)

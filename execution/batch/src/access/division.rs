@@ -70,8 +70,14 @@ async fn by_files(
         async move {
             let leader = statement.directory.leader(group).ok()?;
             match tokio::time::timeout(ANSWER_WAIT, leader.maintenance(request)).await {
-                Ok(Ok(MaintenanceReply::Divided(keys))) if !keys.is_empty() => Some((group, keys)),
-                _ => None,
+                Ok(Ok(MaintenanceReply::Divided(keys))) => {
+                    (!keys.is_empty()).then_some((group, keys))
+                }
+                other => {
+                    let error = other.ok().and_then(Result::err);
+                    tracing::debug!(%group, ?error, "a scan has no cuts in time, and is not divided");
+                    None
+                }
             }
         }
     };

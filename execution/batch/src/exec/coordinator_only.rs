@@ -43,6 +43,7 @@ fn reads_session(name: &str) -> bool {
         "has_",
         "obj_description",
         "col_description",
+        "current_schema",
         "current_setting",
         "set_config",
         "format_type",
