@@ -15,7 +15,7 @@ use crate::version::Position;
 
 /// A sequential reader reads the pages of so many blocks at once. It may need no further ones, and
 /// these stay in the processor's cache until they are decoded.
-const BLOCKS_PER_READ: usize = 8;
+const BLOCKS_PER_READ: usize = 16;
 
 /// How much of a file a reader expects to need.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

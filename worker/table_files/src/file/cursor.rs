@@ -13,6 +13,9 @@ use crate::error::Result;
 use crate::rows::{self, Width};
 use crate::version::{Position, Stamp, Version, start_of};
 
+/// Most rows are put together in so much room, which spares a read by key several allocations.
+const ROW_BYTES_EXPECTED: usize = 512;
+
 /// The columns that a reader needs of a row. The others may read as NULL.
 #[derive(Clone, Debug)]
 pub struct Projection {
@@ -130,6 +133,7 @@ impl FileCursor {
             columns[column].as_ref().is_some_and(|it| it.append(*row, || &*key, out))
         };
         value.clear();
+        value.reserve(ROW_BYTES_EXPECTED);
         if let Form::Row(header) = form {
             rows::join(header, &blocks.root.widths, value, append);
         }
