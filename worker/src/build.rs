@@ -26,6 +26,7 @@ use std::sync::Arc;
 
 use catalog::objects::IndexScope;
 use common::ids::{CatalogVersion, Oid};
+use rpc::locks::LockWait;
 
 use self::scan::{Built, Scanner};
 use crate::core::Core;
@@ -39,6 +40,7 @@ impl Core {
         self: &Arc<Self>,
         version: CatalogVersion,
         oid: Oid,
+        wait: Option<LockWait>,
     ) -> Result<Built> {
         let state = self.state(version).await?;
         let index = state.index(oid).ok_or(WorkerError::UnknownIndex(oid))?;
@@ -55,7 +57,7 @@ impl Core {
         let sources = self.owned(&state, table.storage);
         let scanner = Scanner::new(self, table.storage, sources, Arc::clone(&maker) as _);
         if index.scope != IndexScope::Local {
-            return global::Build::new(scanner, maker, has_writers).run().await;
+            return global::Build::new(scanner, maker, has_writers, wait).run().await;
         }
         let is_unique = index.unique;
         let build = |scanner| {

@@ -469,8 +469,9 @@ impl WorkerApi for Worker {
         &self,
         catalog_version: CatalogVersion,
         index: Oid,
+        wait: Option<LockWait>,
     ) -> Answering<'_, Result<u64, WriteOutcome>> {
-        Box::pin(async move { Ok(self.core.build_index(catalog_version, index).await?) })
+        Box::pin(async move { Ok(self.core.build_index(catalog_version, index, wait).await?) })
     }
 
     fn handover(&self, request: HandoverRequest) -> Answering<'_, HandoverReply> {

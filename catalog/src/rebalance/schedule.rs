@@ -56,6 +56,9 @@ pub(super) fn due(
                 busy.extend(workers_at(position));
                 begun.insert(position);
                 active.insert(plan.id);
+            } else if is_first {
+                // Later moves that keep failing must not keep it from its workers.
+                busy.extend(workers_at(position));
             }
         }
     }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use common::ids::{CatalogVersion, PartitionId, RelationId, Timestamp};
 use serde::{Deserialize, Serialize};
 
+use crate::locks::LockWait;
 use crate::worker_api::PartitionRef;
 
 /// Has a group copy its rows of a table into one that an open transaction has created, without
@@ -32,6 +33,8 @@ pub struct Delivery {
     /// Their rows were read with all commits up to this time. It is `None` if an open transaction
     /// has created the key space, so that it has no other writer.
     pub read_since: Option<Timestamp>,
+    /// How to wait for a writer that has locked the first key. No other key is waited for.
+    pub wait: Option<LockWait>,
     pub entries: Vec<DeliveredEntry>,
 }
 

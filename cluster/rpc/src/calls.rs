@@ -141,7 +141,7 @@ calls! {
         wait_ms: u32
     ) -> bool;
     IndexLag index_lag() -> Vec<IndexLag>;
-    BuildIndex build_index(catalog_version: CatalogVersion, index: Oid)
+    BuildIndex build_index(catalog_version: CatalogVersion, index: Oid, wait: Option<LockWait>)
         -> Result<u64, WriteOutcome>;
     Handover handover(request: HandoverRequest) -> HandoverReply;
     Sizes sizes(partitions: Vec<(RelationId, PartitionId)>) -> Vec<PartitionSize>;

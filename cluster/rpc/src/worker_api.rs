@@ -724,11 +724,13 @@ pub trait WorkerApi: Send + Sync {
     fn index_lag(&self) -> Answering<'_, Vec<IndexLag>>;
     /// Builds a new index over the rows of the partitions that this group owns (idempotent);
     /// answers the number of rows, or the duplicate that a unique index met. Before protocol 17 a
-    /// global one must lie in this group with all of its table.
+    /// global one must lie in this group with all of its table, and has no `wait` for locked
+    /// entries.
     fn build_index(
         &self,
         catalog_version: CatalogVersion,
         index: Oid,
+        wait: Option<LockWait>,
     ) -> Answering<'_, Result<u64, WriteOutcome>>;
     /// Takes part in a move, split or merge of partitions.
     fn handover(&self, request: HandoverRequest) -> Answering<'_, HandoverReply>;

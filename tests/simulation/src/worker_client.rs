@@ -378,10 +378,11 @@ impl WorkerApi for Client {
         &self,
         catalog_version: CatalogVersion,
         index: Oid,
+        wait: Option<LockWait>,
     ) -> Answering<'_, Result<u64, WriteOutcome>> {
         Box::pin(async move {
             self.call("build_index", move |worker| async move {
-                worker.build_index(catalog_version, index).await
+                worker.build_index(catalog_version, index, wait).await
             })
             .await
         })

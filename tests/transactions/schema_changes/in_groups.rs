@@ -1,12 +1,14 @@
 //! The groups of a table build its global indexes, rewrite it and copy it from a template.
 
 use tests::client::{Address, Client};
+use tests::partita::Partita;
 use tests::partita_clauses::without_partita_clauses;
 use tests::postgres::Postgres;
+use tests::wait;
 
-use super::{on_one_process, on_three_nodes, outcome, sessions};
+use super::{STATEMENT_LIMIT, on_one_process, on_three_nodes, outcome, sessions};
 use crate::cluster::replication::load::under_load;
-use crate::cluster::replication::run;
+use crate::cluster::replication::{directory, run};
 
 const TABLE: &str = "
     CREATE TABLE t (id int PRIMARY KEY, code int, tag int, at timestamp, note text)
@@ -172,4 +174,72 @@ fn indexes_that_follow_the_log_get_the_rewritten_rows_on_one_process() {
         assert_eq!(run(client, "SELECT count(*) FROM t WHERE code IN (-1, -1500, -3000)"), "3");
         assert_eq!(run(client, "SELECT * FROM partita.verify_index('t_code_idx')"), "");
     });
+}
+
+#[test]
+fn a_build_waits_for_a_locked_entry_as_its_session_would_on_one_process() {
+    on_one_process(|addresses| {
+        let [builder, early, writer] = &mut sessions(addresses, 3)[..] else { unreachable!() };
+        run(early, &TABLE.replace("12000", "100"));
+        for (timeout, next, code) in [("1s", "SELECT", "55P03"), ("0", "LOCK t", "40P01")] {
+            run(builder, &format!("SET lock_timeout = '{timeout}'"));
+            // This transaction holds the build back until the other has locked its entry.
+            run(early, "BEGIN; UPDATE t SET note = '' WHERE id = 1");
+            let outcomes = std::thread::scope(|scope| {
+                let build = "CREATE UNIQUE INDEX CONCURRENTLY i ON t (code)";
+                let building = scope.spawn(|| outcome(builder, build));
+                let is_begun = "SELECT count(*) FROM pg_stat_progress_create_index";
+                let has_begun = || (run(writer, is_begun) == "1").then_some(());
+                assert!(wait::until(STATEMENT_LIMIT, has_begun).is_some());
+                wait::pass(std::time::Duration::from_millis(200));
+                run(writer, "BEGIN; UPDATE t SET code = -5 WHERE id = 50");
+                run(early, "COMMIT");
+                [outcome(writer, next), building.join().unwrap()]
+            });
+            assert!(outcomes.contains(&Err(code.to_owned())), "{outcomes:?}");
+            run(writer, "ROLLBACK; DROP INDEX IF EXISTS i");
+        }
+    });
+}
+
+#[test]
+fn a_foreign_key_finds_a_row_that_is_newer_than_the_builders_snapshot_on_one_process() {
+    on_one_process(|addresses| {
+        let [builder, writer] = &mut sessions(addresses, 2)[..] else { unreachable!() };
+        run(writer, &TABLE.replace("12000", "100"));
+        run(builder, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM t");
+        run(writer, "UPDATE t SET note = '' WHERE id = 5");
+        run(builder, "ALTER TABLE t ADD UNIQUE (code)");
+        run(builder, "CREATE TABLE child (code int REFERENCES t (code))");
+        assert_eq!(outcome(builder, "INSERT INTO child VALUES (5)"), Ok(()));
+    });
+}
+
+#[test]
+fn composite_values_outlive_the_types_of_their_template_on_one_process() {
+    let directory = directory();
+    let open = |server: &Partita, database: &str| {
+        Client::connect(&Address { database: database.to_owned(), ..server.address().clone() })
+            .unwrap()
+    };
+    let server = Partita::start(directory.path(), 1).unwrap();
+    let mut owner = open(&server, "postgres");
+    run(&mut owner, "CREATE DATABASE original");
+    let digest = "SELECT md5(string_agg(t::text, '' ORDER BY id)), count(*) FILTER (WHERE \
+                  c = row('b', 5)::pair), (SELECT id FROM t WHERE c = row('b', 7)::pair) FROM t";
+    let expected = run(
+        &mut open(&server, "original"),
+        &format!(
+            "CREATE TYPE e AS ENUM ('b', 'a'); CREATE TYPE pair AS (e e, n int);
+             CREATE DOMAIN pairs AS pair[]; CREATE TYPE nest AS (one pair, more pair[], es e[]);
+             CREATE TABLE t (id int PRIMARY KEY, c pair UNIQUE, nests nest[], lists pairs[]);
+             INSERT INTO t SELECT g, p, ARRAY[row(p, ARRAY[p], '{{a}}')::nest], ARRAY[ARRAY[p]::pairs]
+             FROM generate_series(1, 2100) g, LATERAL (SELECT row('b', g)::pair AS p) s; {digest}"
+        ),
+    );
+    run(&mut owner, "CREATE DATABASE copy TEMPLATE original");
+    run(&mut owner, "DROP DATABASE original");
+    server.stop();
+    let server = Partita::start(directory.path(), 1).unwrap();
+    assert_eq!(run(&mut open(&server, "copy"), digest), expected);
 }

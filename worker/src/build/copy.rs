@@ -55,7 +55,8 @@ impl Core {
         // Most copies keep the order of the keys, so their runs need not be long.
         let copy = |scanner| async move {
             let sender = &Sender::new(scanner, to);
-            let write = |chunk, _| async move { Ok(sender.deliver(chunk, None).await?.map(drop)) };
+            let write =
+                |chunk, _| async move { Ok(sender.deliver(chunk, None, None).await?.map(drop)) };
             let sent = sender.send_all(false, write).await?;
             Ok(sent.map_err(|Duplicate| duplicate_in(None, Bytes::new())))
         };

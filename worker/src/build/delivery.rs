@@ -8,6 +8,7 @@ use bytes::Bytes;
 use common::ids::{RelationId, Timestamp};
 use futures::{StreamExt, TryStreamExt, stream};
 use rpc::build_api::{DeliveredEntry, Delivery, Receipt};
+use rpc::locks::LockWait;
 use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::worker_api::ReadAt;
 
@@ -104,11 +105,12 @@ impl Sender {
     }
 
     /// Delivers entries, which are sorted within each partition. Returns the values of those that
-    /// are contested. See [`Delivery::read_since`].
+    /// are contested. See [`Delivery`] for the other arguments.
     pub(super) async fn deliver(
         &self,
         chunk: Chunk,
         read_since: Option<Timestamp>,
+        wait: Option<LockWait>,
     ) -> Outcome<Vec<Bytes>> {
         let core = &self.scanner.core;
         let (state, relation) = (core.cache.current(), self.target);
@@ -135,6 +137,7 @@ impl Sender {
                 relation,
                 partition: partition_ref(partition),
                 read_since,
+                wait,
                 entries: own.iter().map(delivered).collect(),
             };
             let reply = match partition.group == core.id {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::Timestamp;
+use rpc::locks::LockWait;
 use storage::ReadOutcome;
 
 use super::delivery::{Chunk, Duplicate, Outcome, Sender};
@@ -18,11 +19,17 @@ pub(super) struct Build {
     sender: Sender,
     maker: Arc<EntryMaker>,
     has_writers: bool,
+    wait: Option<LockWait>,
 }
 
 impl Build {
-    pub(super) fn new(scanner: Scanner, maker: Arc<EntryMaker>, has_writers: bool) -> Self {
-        Self { sender: Sender::new(scanner, maker.storage), maker, has_writers }
+    pub(super) fn new(
+        scanner: Scanner,
+        maker: Arc<EntryMaker>,
+        has_writers: bool,
+        wait: Option<LockWait>,
+    ) -> Self {
+        Self { sender: Sender::new(scanner, maker.storage), maker, has_writers, wait }
     }
 
     pub(super) async fn run(&self) -> Result<Built> {
@@ -30,11 +37,13 @@ impl Build {
         Ok(sent.map_err(|Duplicate| duplicate_in(Some(self.maker.oid), Bytes::new())))
     }
 
-    /// Delivers a chunk, and then the present entries of the rows that were contested.
+    /// Delivers a chunk, and then the present entries of the rows that were contested. Those
+    /// wait for locks as their session does, so `lock_timeout` and deadlock detection apply.
     async fn write(&self, mut chunk: Chunk, mut since: Timestamp) -> Outcome<()> {
         for attempt in 0..LOCKED_ATTEMPTS {
+            let wait = self.wait.filter(|_| attempt > 0);
             let contested =
-                match self.sender.deliver(chunk, self.has_writers.then_some(since)).await? {
+                match self.sender.deliver(chunk, self.has_writers.then_some(since), wait).await? {
                     Ok(contested) if !contested.is_empty() => contested,
                     ended => return Ok(ended.map(drop)),
                 };

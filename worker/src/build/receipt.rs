@@ -4,8 +4,8 @@
 //! that changes a row's entry also writes its key here, under that key's lock. So an entry is right
 //! if its key can be locked, and has no version from after its row was read. Any other is
 //! *contested*, and its sender reads the row again. A delivery that comes late or twice is judged
-//! in the same way, so a failover needs no care. Locks are only tried, so that a build never takes
-//! part in a deadlock.
+//! in the same way, so a failover needs no care. A delivery never waits for a writer while it holds
+//! the lock of an entry.
 //!
 //! **Without writers,** an open transaction has created the key space. Only deliveries meet there,
 //! and wait for each other at unique keys. An entry keeps its version, so that the transaction sees
@@ -49,9 +49,12 @@ struct Judge {
 impl Core {
     /// See [`rpc::maintenance_api::MaintenanceRequest::Deliver`].
     pub(crate) async fn take_delivery(self: &Arc<Self>, delivery: Delivery) -> Result<Receipt> {
-        let Delivery { relation, partition, read_since, .. } = delivery;
-        let mut held = Held::for_statement(&self.locks, 0);
+        let Delivery { relation, partition, read_since, wait, .. } = delivery;
+        let mut held = Held::for_statement(&self.locks, wait.map_or(0, |wait| wait.session));
         let (is_index, writing) = self.admit_delivery(&delivery, &mut held).await?;
+        if let Some((wait, first)) = wait.zip(delivery.entries.first()) {
+            held.take(LockKey::row(relation, first.key.clone()), LockMode::ForUpdate, wait).await?;
+        }
         let mut verdicts = Vec::with_capacity(delivery.entries.len());
         for DeliveredEntry { key, is_unique, .. } in &delivery.entries {
             let is_locked = (read_since.is_none() && !is_unique)

@@ -49,6 +49,7 @@ impl Target {
             relation: self.index.storage,
             partition: self.partition,
             read_since: Some(since),
+            wait: None,
             entries: entries.iter().map(|entry| self.entry(*entry)).collect(),
         });
         match self.cluster.worker(1).maintenance(request).await.unwrap() {

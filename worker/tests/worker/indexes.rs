@@ -143,7 +143,8 @@ async fn an_index_is_built_while_rows_are_written() {
         })
     };
     let index = cluster.index(&table, false, None).await;
-    let built = cluster.worker(1).build_index(cluster.version(), index.oid).await.unwrap().unwrap();
+    let built =
+        cluster.worker(1).build_index(cluster.version(), index.oid, None).await.unwrap().unwrap();
     assert!(built >= 300, "{built}");
     let when_built = ReadAt::Snapshot(cluster.now().await);
     writing.await.unwrap();
@@ -160,7 +161,7 @@ async fn an_index_is_built_while_rows_are_written() {
             "one entry for each row at {at:?}"
         );
     }
-    let again = cluster.worker(1).build_index(cluster.version(), index.oid).await.unwrap();
+    let again = cluster.worker(1).build_index(cluster.version(), index.oid, None).await.unwrap();
     assert_eq!(again, Ok(450));
 }
 
@@ -181,7 +182,7 @@ async fn a_row_that_changes_after_it_was_read_gets_no_stale_entry() {
     let building = {
         let cluster = Arc::clone(&cluster);
         common::tasks::spawn("building", async move {
-            cluster.worker(1).build_index(cluster.version(), index.oid).await
+            cluster.worker(1).build_index(cluster.version(), index.oid, None).await
         })
     };
     // The last rows, whose entries are written last, hand their values to new rows.
@@ -210,7 +211,7 @@ async fn a_unique_index_is_not_built_over_duplicates() {
         cluster.insert(&table, id, Some(n)).await;
     }
     let index = cluster.index(&table, true, None).await;
-    let built = cluster.worker(1).build_index(cluster.version(), index.oid).await.unwrap();
+    let built = cluster.worker(1).build_index(cluster.version(), index.oid, None).await.unwrap();
     let duplicate_of = |id| WriteOutcome::Duplicate {
         at: (0, 0),
         constraint: Some(index.oid),

@@ -443,6 +443,7 @@ impl WorkerApi for FakeWorker {
         &self,
         _: CatalogVersion,
         index: Oid,
+        _: Option<LockWait>,
     ) -> Answering<'_, Result<u64, WriteOutcome>> {
         Box::pin(async move {
             let duplicate = WriteOutcome::Duplicate {

@@ -235,6 +235,6 @@ async fn assert_index_calls(client: &dyn WorkerApi, worker: &FakeWorker, duplica
     assert_eq!(client.index_feed(feed.clone()).await.unwrap(), Timestamp(6));
     worker.assert_last(&feed);
 
-    assert_eq!(client.build_index(catalog_version, Oid(1)).await.unwrap(), Ok(12));
-    assert_eq!(client.build_index(catalog_version, Oid(2)).await.unwrap(), Err(duplicate));
+    assert_eq!(client.build_index(catalog_version, Oid(1), None).await.unwrap(), Ok(12));
+    assert_eq!(client.build_index(catalog_version, Oid(2), None).await.unwrap(), Err(duplicate));
 }

@@ -187,9 +187,9 @@ async fn copy_rows(
         let mut writes = WriteSet::default();
         for (mut key, row) in rows {
             let (mut row, mut is_changed) = (from.decode(&row)?, false);
-            let values = row.iter_mut().zip(from.row_types.iter());
-            for (value, _) in values.filter(|(_, ty)| names_objects(**ty)) {
-                *value = renumbered(value, objects, &mut is_changed)?;
+            let values = row.iter_mut().zip(to.row_types.iter());
+            for (value, ty) in values.filter(|(_, ty)| names_objects(**ty)) {
+                *value = renumbered((value, *ty), objects, &mut is_changed)?;
             }
             if is_changed && keeps_values {
                 return Err(Report::unsupported(format!(
@@ -211,11 +211,20 @@ async fn copy_rows(
     }
 }
 
-/// Whether a type is `regclass` or one of its relatives, or has one in its elements or fields.
+/// Whether a type is `regclass` or one of its relatives, or has one in its elements or fields. A
+/// composite value also names the user-defined types of its fields.
 fn names_objects(ty: SqlType) -> bool {
     match ty.scalar {
-        Scalar::Row(row) => row.definition().visible().any(|(_, field)| names_objects(field.ty)),
-        scalar => matches!(scalar, common::object_name!()),
+        Scalar::Row(row) => row
+            .definition()
+            .attributes
+            .iter()
+            .any(|it| it.ty.scalar.is_made() || names_objects(it.ty)),
+        Scalar::Array(of) => names_objects(of.definition().base),
+        scalar => match scalar.range_kind() {
+            Some(kind) => kind.element().scalar.is_row() && names_objects(kind.element()),
+            None => matches!(scalar, common::object_name!()),
+        },
     }
 }
 
@@ -228,25 +237,37 @@ fn has_bounds_on_objects(state: &CatalogState, table: &Table) -> bool {
     })
 }
 
-/// A value of such a type that names the copies of its objects.
+/// A value of such a type that names the copies of its objects. `ty` is that of the copy.
+/// `is_changed` is set if it then compares differently, which the types of its fields do not cause.
 fn renumbered(
-    value: &Datum,
+    (value, ty): (&Datum, SqlType),
     objects: &HashMap<Oid, Oid>,
     is_changed: &mut bool,
 ) -> Result<Datum, Report> {
     Ok(match value {
-        Datum::Array(all) => Datum::Array(all.try_map(|it| renumbered(it, objects, is_changed))?),
+        Datum::Array(all) => {
+            Datum::Array(all.try_map(|it| renumbered((it, ty.element()), objects, is_changed))?)
+        }
         Datum::Bytea(row) => {
+            let Scalar::Row(definition) = ty.scalar else {
+                return Err(Report::unsupported(format!(
+                    "copying values of type {ty} from a template"
+                )));
+            };
             let mut fields = decode_record(row).map_err(|error| error.report())?;
-            let mut has_changed = false;
-            for (_, field) in fields.iter_mut().filter(|(ty, _)| names_objects(*ty)) {
-                *field = renumbered(field, objects, &mut has_changed)?;
+            for (field, attribute) in fields.iter_mut().zip(&definition.definition().attributes) {
+                if attribute.dropped {
+                    *field = (attribute.ty, Datum::Null);
+                    continue;
+                }
+                if field.0.scalar.is_made() {
+                    field.0 = attribute.ty;
+                }
+                if names_objects(attribute.ty) {
+                    field.1 = renumbered((&field.1, attribute.ty), objects, is_changed)?;
+                }
             }
-            *is_changed |= has_changed;
-            match has_changed {
-                true => Datum::Bytea(encode_record(&fields).map_err(|error| error.report())?),
-                false => value.clone(),
-            }
+            Datum::Bytea(encode_record(&fields).map_err(|error| error.report())?)
         }
         Datum::Oid(old) => {
             let new = objects.get(&Oid(*old)).map_or(*old, |new| new.0);

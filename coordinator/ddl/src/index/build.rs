@@ -173,6 +173,8 @@ async fn own_entries(
         .ok_or_else(|| Report::internal("the table of the new index has gone"))?;
     let is_own = session.schema_changes.as_ref().is_some_and(|changes| changes.has_made(&table));
     let is_written = session.transaction.has_written(table.storage);
+    // A foreign key reads through the index at the block's snapshot, whatever a row's version.
+    let keeps_snapshot = session.transaction.work().is_some_and(|it| it.kept_snapshot().is_some());
     match &index.scope {
         _ if is_own && !is_written => Ok(()),
         // Until its feed has completed it, the table is read instead.
@@ -180,7 +182,7 @@ async fn own_entries(
             transactional_build::check_rows(session, &state, &table, &index).await
         }
         IndexScope::Global { maintenance: Maintenance::Sync, .. }
-            if is_written || index.calls_routines() || !state.is_upgraded() =>
+            if is_written || keeps_snapshot || index.calls_routines() || !state.is_upgraded() =>
         {
             transactional_build::write_entries(session, &state, &table, &index).await
         }
@@ -288,8 +290,9 @@ pub(crate) async fn build_in_groups(
 ) -> Result<bool, Report> {
     let leaders = groups.into_iter().map(|group| session.coordinator.leader(group));
     let leaders = leaders.collect::<Result<Vec<_>, _>>()?;
+    let wait = Some(session.lock_wait());
     let mut builds: FuturesUnordered<_> =
-        leaders.iter().map(|leader| leader.build_index(version, oid)).collect();
+        leaders.iter().map(|leader| leader.build_index(version, oid, wait)).collect();
     let mut outcome = Ok(true);
     while let Some(built) = builds.next().await {
         if let Ok(Ok(rows)) = built {

@@ -434,8 +434,7 @@ fn named_as(mut report: Report, hidden: &Hidden, name: &str) -> Report {
         constraint.clone_from(&index.name);
     }
     match report.sqlstate {
-        SqlState::NOT_NULL_VIOLATION => {
-            let column = report.column.clone().unwrap_or_default();
+        SqlState::NOT_NULL_VIOLATION if let Some(column) = report.column.clone() => {
             report.message =
                 format!("column \"{column}\" of relation \"{name}\" contains null values");
             report.detail = None;
