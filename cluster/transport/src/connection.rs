@@ -1,6 +1,6 @@
 //! The connections to one node: separate ones for each [`Lane`] and for streams, so that batches
-//! delay no small answer, and nothing before a heartbeat. One task reads each connection, so a large
-//! machine has several for calls and for streams.
+//! delay no small answer, and nothing before a heartbeat. One task reads each connection, so a
+//! large machine has several for calls and for streams.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

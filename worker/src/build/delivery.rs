@@ -1,5 +1,5 @@
-//! Sends the sorted entries of this group's rows to the groups that own their keys, itself included.
-//! Those decide what is written ([`super::receipt`]).
+//! Sends the sorted entries of this group's rows to the groups that own their keys, itself
+//! included. Those decide what is written ([`super::receipt`]).
 
 use std::collections::BTreeSet;
 

@@ -134,8 +134,8 @@ impl Memtable {
         grown
     }
 
-    /// Does the first part of [`Self::write`] for some of its changes. Threads can do so at once for
-    /// different relations.
+    /// Does the first part of [`Self::write`] for some of its changes. Threads can do so at once
+    /// for different relations.
     pub(crate) fn put<'a>(
         &self,
         at: Timestamp,

@@ -4,7 +4,8 @@
 use common::ids::RelationId;
 use parking_lot::RwLock;
 
-/// The ids of a table and its indexes are close, and this number is prime, so they rarely share one.
+/// The ids of a table and its indexes are close, and this number is prime, so they rarely share
+/// one.
 const STRIPES: usize = 17;
 
 /// No two locks share a cache line.

@@ -14,8 +14,8 @@ use crate::file_id::FileId;
 use crate::shape::Shape;
 use crate::version::Version;
 
-/// A read by key pays for its whole block, and a scan for each block. Twice this size costs a read a
-/// quarter more. Half of it saves a twentieth, and takes more space.
+/// A read by key pays for its whole block, and a scan for each block. Twice this size costs a read
+/// a quarter more. Half of it saves a twentieth, and takes more space.
 const TABLE_BLOCK_BYTES: usize = 8 << 10;
 const INDEX_BLOCK_BYTES: usize = 4 << 10;
 const GROUP_BYTES: usize = 256 << 10;
