@@ -354,7 +354,12 @@ async fn fill(
         )
     {
         return match Box::pin(fill_in_groups(session, (old, &filled), conversion)).await {
-            Err(error) if is_about_rows(&error) => Ok(None),
+            Err(error) if is_about_rows(&error) => {
+                // The message may quote a row.
+                let code = error.sqlstate.as_str();
+                tracing::debug!(code, "groups have refused a rewrite, which the session repeats");
+                Ok(None)
+            }
             ended => ended.map(Some),
         };
     }
