@@ -207,11 +207,20 @@ fn a_foreign_key_finds_a_row_that_is_newer_than_the_builders_snapshot_on_one_pro
     on_one_process(|addresses| {
         let [builder, writer] = &mut sessions(addresses, 2)[..] else { unreachable!() };
         run(writer, &TABLE.replace("12000", "100"));
-        run(builder, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM t");
-        run(writer, "UPDATE t SET note = '' WHERE id = 5");
-        run(builder, "ALTER TABLE t ADD UNIQUE (code)");
-        run(builder, "CREATE TABLE child (code int REFERENCES t (code))");
-        assert_eq!(outcome(builder, "INSERT INTO child VALUES (5)"), Ok(()));
+        // The first index is global, and the second has the partition key and so is local.
+        for key in ["code", "code, id"] {
+            run(builder, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM t");
+            run(writer, "UPDATE t SET note = note || '.' WHERE id = 5");
+            run(writer, "UPDATE t SET code = code + 1000 WHERE id = 6");
+            let changed = run(writer, "SELECT code FROM t WHERE id = 6");
+            run(builder, &format!("ALTER TABLE t ADD UNIQUE ({key})"));
+            let reference = format!("FOREIGN KEY ({key}) REFERENCES t ({key})");
+            run(builder, &format!("CREATE TABLE child (code int, id int, {reference})"));
+            assert_eq!(outcome(builder, "INSERT INTO child VALUES (5, 5)"), Ok(()), "{key}");
+            let unseen = outcome(builder, &format!("INSERT INTO child VALUES ({changed}, 6)"));
+            assert_eq!(unseen, Err("23503".to_owned()), "{key}");
+            run(builder, "ROLLBACK");
+        }
     });
 }
 

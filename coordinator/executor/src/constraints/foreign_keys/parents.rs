@@ -201,8 +201,11 @@ async fn within_snapshot(
         return Ok(());
     }
     let asked: Vec<&ParentKey> = doubtful.iter().map(|at| &wanted[*at]).collect();
-    let seen = lookup.seen(session, &asked, snapshot).await?;
-    for (at, seen) in doubtful.into_iter().zip(seen) {
+    let seen = lookup.seen(session, &asked, (ReadAt::Snapshot(snapshot), snapshot)).await?;
+    for (at, mut seen) in doubtful.into_iter().zip(seen) {
+        if rows[at].is_some() {
+            seen = lookup.confirm(session, (&wanted[at], seen), snapshot).await?;
+        }
         match (&rows[at], seen) {
             (None, Some(_)) => return Err(concurrent_change(false)),
             (Some(now), Some(seen)) if !lookup.target.has_same_keys(&now.row, &seen.row)? => {
@@ -376,15 +379,37 @@ impl<'a> Lookup<'a> {
             .collect()
     }
 
-    /// The rows as a snapshot has them, with the transaction's own changes.
+    /// The row that has the wanted values in a snapshot, given the one that an entry has led to.
+    /// An index that was built after the snapshot knows only the versions that its build found, so
+    /// that row may have had other values, or the locked row may have had these without an entry.
+    async fn confirm(
+        &self,
+        session: &SessionState,
+        (wanted, mut seen): (&ParentKey, Option<FoundRow>),
+        snapshot: Timestamp,
+    ) -> Result<Option<FoundRow>, Report> {
+        let Some(index) = &self.index else { return Ok(seen) };
+        if seen.is_none() {
+            seen = self.seen(session, &[wanted], (ReadAt::Newest, snapshot)).await?.pop().flatten();
+        }
+        let Some(seen) = seen else { return Ok(None) };
+        let stored = self.target.decode(&seen.row)?;
+        let values: Vec<Datum> =
+            index.columns.iter().map(|column| stored[position(column.attnum)].clone()).collect();
+        let key = batch::stored_expression::entry_key(&self.target.table, index, &values)?;
+        Ok((key == self.entry_key(index, &wanted.values)?).then_some(seen))
+    }
+
+    /// The rows as a snapshot has them, with the transaction's own changes. Their entries are read
+    /// at `entries_at`.
     async fn seen(
         &self,
         session: &SessionState,
         wanted: &[&ParentKey],
-        snapshot: Timestamp,
+        (entries_at, snapshot): (ReadAt, Timestamp),
     ) -> Result<Vec<Option<FoundRow>>, Report> {
         let at = ReadAt::Snapshot(snapshot);
-        let keys = self.row_keys(session, wanted, at).await?;
+        let keys = self.row_keys(session, wanted, entries_at).await?;
         let locations =
             keys.into_iter().map(|key| key.map(|key| location_in(self.target, key))).collect();
         let reading = session.reading(self.target.version, at);
