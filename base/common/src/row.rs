@@ -111,10 +111,20 @@ pub fn encode_row(types: &[SqlType], values: &[Datum], out: &mut Vec<u8>) -> Res
     encode_values(types.iter().copied(), values, out)
 }
 
+/// The header and the bitmap of a row of one value.
+const BYTEA_ROW_START: [u8; 4] = [VERSION, 1, 0, 0];
+
 /// As [`encode_row`] for a row of one `bytea`, such as most index entries.
 pub fn encode_bytea_row(bytes: &[u8], out: &mut Vec<u8>) {
-    out.extend_from_slice(&[VERSION, 1, 0, 0]);
+    out.extend_from_slice(&BYTEA_ROW_START);
     put_bytes(bytes, out);
+}
+
+/// The bytes of which [`encode_bytea_row`] makes this row, if they are fewer than 128.
+#[inline]
+pub fn bytea_of_row(row: &[u8]) -> Option<&[u8]> {
+    let (length, bytes) = row.strip_prefix(&BYTEA_ROW_START)?.split_first()?;
+    (*length < 0x80 && usize::from(*length) == bytes.len()).then_some(bytes)
 }
 
 /// Appends the NULL bitmap and the values that are not NULL.
@@ -281,7 +291,8 @@ pub struct RowReader<'a> {
 
 impl<'a> RowReader<'a> {
     /// Returns the bytes after the columns that have been read.
-    pub(crate) fn unread(&self) -> &'a [u8] {
+    #[inline]
+    pub fn unread(&self) -> &'a [u8] {
         self.rest
     }
 

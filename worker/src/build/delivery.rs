@@ -13,7 +13,7 @@ use rpc::maintenance_api::{MaintenanceReply, MaintenanceRequest};
 use rpc::worker_api::ReadAt;
 
 use super::scan::Scanner;
-use super::sorted_run::SortedRun;
+use super::sorted_run::{KeyOrder, SortedRun};
 use crate::error::{Result, WorkerError};
 use crate::index::entries::Entry;
 use crate::read::read;
@@ -50,7 +50,7 @@ impl Sender {
             let groups: BTreeSet<_> = from.partitions.iter().map(|it| it.group).collect();
             let rank = groups.range(..scanner.core.id).count().min(groups.len() - 1);
             let first = &to.partitions[rank * to.partitions.len() / groups.len()];
-            scanner.first_key = first.lower.clone();
+            scanner.order = KeyOrder::From(first.lower.clone());
         }
         Self { scanner, target }
     }

@@ -24,7 +24,7 @@ use storage::{Change, Frame, ReadOutcome, Record, ScanRange};
 use tokio::task::JoinHandle;
 
 use super::scan::{Built, LOCKED_ATTEMPTS, LOCKED_PAUSE, Scanner, duplicate_in};
-use super::sorted_run::SortedRun;
+use super::sorted_run::{KeyOrder, SortedRun};
 use crate::commit::{Job, STAMP};
 use crate::error::{Result, WorkerError};
 use crate::index::entries::{Entry, EntryMaker, stored_key, table_key};
@@ -80,7 +80,8 @@ struct Chunk {
 }
 
 impl Build {
-    pub(super) async fn run(self) -> Result<Built> {
+    pub(super) async fn run(mut self) -> Result<Built> {
+        self.scanner.order = KeyOrder::Within(self.scanner.sources[0].id);
         let (mut spans, mut rows) = (self.scanner.all_spans().await?, 0);
         let mut was_given_up = false;
         while !spans.is_empty() {

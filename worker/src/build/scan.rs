@@ -12,7 +12,7 @@ use futures::{StreamExt, stream};
 use rpc::worker_api::WriteOutcome;
 use storage::{ScanEnd, ScanRange};
 
-use super::sorted_run::{Collector, Maker, SortedRun};
+use super::sorted_run::{Collector, KeyOrder, Maker, SortedRun};
 use crate::core::{Core, OwnedPartition};
 use crate::error::Result;
 use crate::read::{after, first_key, middle, read};
@@ -48,8 +48,7 @@ pub(super) struct Scanner {
     pub(super) table: RelationId,
     /// In the order of their keys.
     pub(super) sources: Arc<[OwnedPartition]>,
-    /// The key with which a run begins. It goes on with the lower ones after the highest.
-    pub(super) first_key: Bytes,
+    pub(super) order: KeyOrder,
     maker: Arc<dyn Maker>,
     /// Into how many spans the keys of the sources are divided. A power of two.
     spans: usize,
@@ -91,7 +90,14 @@ impl Scanner {
         maker: Arc<dyn Maker>,
     ) -> Self {
         let (core, sources) = (Arc::clone(core), sources.into());
-        Self { core, table, sources, first_key: Bytes::new(), maker, spans: spans_for(1) }
+        Self {
+            core,
+            table,
+            sources,
+            order: KeyOrder::From(Bytes::new()),
+            maker,
+            spans: spans_for(1),
+        }
     }
 
     /// Has `build` work on each partition by itself, on several at once, until one has a duplicate.
@@ -178,7 +184,8 @@ impl Scanner {
             self.scan_step(&sorter, &mut scanned).await?;
             let is_over = scanned.rest.is_empty() || !scanned.undecided.is_empty();
             if is_over || !may_go_on() || !has_room(scanned.bytes) {
-                return Ok((read(false, move || SortedRun::new(sorter)).await?, scanned));
+                let order = self.order.clone();
+                return Ok((read(false, move || SortedRun::new(sorter, order)).await?, scanned));
             }
             scanned.is_long = true;
         }
@@ -188,7 +195,7 @@ impl Scanner {
         let count = scanned.rest.len();
         let limits = (STEP_ROWS / count as u64, STEP_BATCHES * batch_bytes() / count);
         let scans = std::mem::take(&mut scanned.rest).into_iter().map(|span| {
-            let (scanner, entries) = (self.clone(), Collector::new(sorter, &self.first_key));
+            let (scanner, entries) = (self.clone(), Collector::new(sorter, &self.order));
             read(false, move || scanner.scan(span, entries, limits))
         });
         for part in try_join_all(scans).await? {
