@@ -72,6 +72,8 @@ pub(crate) struct BlockBuilder {
     values: Cells,
     /// Each version's stamp, and whether it has a value.
     stamps: Vec<(Stamp, bool)>,
+    /// Whether a key has several versions here.
+    has_history: bool,
 }
 
 /// The two pages of a block.
@@ -108,6 +110,7 @@ impl BlockBuilder {
             keys: Cells::default(),
             values: Cells::default(),
             stamps: Vec::new(),
+            has_history: false,
         }
     }
 
@@ -120,7 +123,9 @@ impl BlockBuilder {
         self.keys.bytes.len() + self.values.bytes.len()
     }
 
-    pub(crate) fn push(&mut self, version: &Version<'_>) {
+    /// Adds a version, which `is_repeated` if it has the key of the one before.
+    pub(crate) fn push(&mut self, version: &Version<'_>, is_repeated: bool) {
+        self.has_history |= is_repeated && !self.stamps.is_empty();
         self.keys.push(version.key);
         self.values.push(version.value.unwrap_or_default());
         self.stamps.push((version.stamp, version.value.is_some()));
@@ -132,12 +137,13 @@ impl BlockBuilder {
         let (forms, chunks) = transpose(&self.widths, &self.values, &self.stamps);
         let is_whole =
             |form: &Form| matches!(form, Form::Row(it) if it.columns as usize == self.widths.len());
-        let is_plain = forms.iter().all(is_whole) && keys.windows(2).all(|pair| pair[0] != pair[1]);
+        let has_history = std::mem::take(&mut self.has_history);
+        let is_plain = !has_history && forms.iter().all(is_whole);
 
         let mut block = EncodedBlock::default();
         let stamps = || self.stamps.iter().map(|(stamp, _)| stamp);
         let written: Vec<i64> = stamps().map(|stamp| stamp.written.0 as i64).collect();
-        Positions::encode(&keys, &written, &mut block.narrow);
+        Positions::encode((&keys, has_history), &written, &mut block.narrow);
         let codes = forms.iter().zip(stamps()).map(|(form, stamp)| form.code(stamp.tag.is_some()));
         Numbers::encode(&codes.collect::<Vec<_>>(), &mut block.narrow);
         let tags = stamps().map(|stamp| stamp.tag.map_or(0, |tag| tag.0 as i64));
@@ -184,10 +190,9 @@ fn transpose<'a>(
     let mut chunks: Vec<_> = (0..=widths.len()).map(|_| ChunkBuilder::default()).collect();
     let mut forms = Vec::with_capacity(stamps.len());
     let mut cells = Vec::new();
-    let mut buffer = Vec::new();
     for (row, (_, has_value)) in stamps.iter().enumerate() {
         let value = values.get(row);
-        let (form, tail) = match rows::split(value, widths, &mut cells, &mut buffer) {
+        let (form, tail) = match rows::split(value, widths, &mut cells) {
             Some((header, tail)) => {
                 for (chunk, cell) in chunks.iter_mut().zip(&cells) {
                     cell.inspect(|cell| chunk.push((row, stamps.len()), cell));

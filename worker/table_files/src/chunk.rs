@@ -103,7 +103,7 @@ impl<'a> ChunkBuilder<'a> {
             Numbers::encode(&self.values.iter().map(|it| it.len() as i64).collect::<Vec<_>>(), out);
         } else {
             out.push(STRINGS);
-            Strings::encode(&self.values, Some(symbols), out);
+            Strings::encode((&self.values, true), Some(symbols), out);
         }
         ANY_NUMBERS
     }

@@ -28,10 +28,11 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
 use bytes::Bytes;
 
-use crate::cache::PageCache;
+use crate::cache::{Admission, PageCache};
 use crate::codec::Input;
 use crate::error::{FileError, Result};
 use crate::file_id::FileId;
+use crate::shape::KeyParts;
 use crate::version::start_of;
 
 mod blocks;
@@ -215,27 +216,35 @@ impl File {
 
     /// False if no version has this key.
     pub(crate) fn may_have_key(&self, key: &[u8]) -> Result<bool> {
-        let root = self.root()?;
-        root.key.prefixes(key).last().map_or(Ok(true), |it| self.passes_filter(&root, key, it))
+        self.passes_filter(key, |parts| parts.prefixes(key).last())
     }
 
     /// False if no version has a key in `lo..hi`.
     pub(crate) fn may_have_keys(&self, lo: &[u8], hi: &[u8]) -> Result<bool> {
-        let root = self.root()?;
-        root.key.shared(lo, hi).map_or(Ok(true), |it| self.passes_filter(&root, lo, it))
+        self.passes_filter(lo, |parts| parts.shared(lo, hi))
     }
 
-    /// Whether the first version from a key on may begin with `prefix`.
-    fn passes_filter(&self, root: &Root, key: &[u8], prefix: &[u8]) -> Result<bool> {
+    /// Whether the first version from a key on may begin with its `prefix`, if it has one.
+    fn passes_filter<'a>(
+        &self,
+        key: &'a [u8],
+        prefix: impl FnOnce(&KeyParts) -> Option<&'a [u8]>,
+    ) -> Result<bool> {
+        // A count that another reader overwrites only changes when the filter is asked.
+        let passes = self.passes.load(Relaxed);
+        if passes > USELESS_PASSES && !passes.is_multiple_of(USELESS_PASSES) {
+            self.passes.store(passes.wrapping_add(1), Relaxed);
+            return Ok(true);
+        }
+        let root = self.root()?;
+        let Some(prefix) = prefix(&root.key) else { return Ok(true) };
         let group = root.groups.last.rank(start_of(key), &mut Vec::new());
         if group == root.groups.count {
             return Ok(false);
         }
-        let passes = self.passes.load(Relaxed);
         let page = root.groups.page(Section::Filter, group);
-        let may_have = (passes > USELESS_PASSES && !passes.is_multiple_of(USELESS_PASSES))
-            || filter::may_have(&self.cached_bytes(Section::Filter, page, Access::Random)?, prefix);
-        // A count that another reader overwrites only changes when the filter is asked.
+        let may_have =
+            filter::may_have(&self.cached_bytes(Section::Filter, page, Access::Random)?, prefix);
         let next = if may_have { passes.wrapping_add(1) } else { 0 };
         if next != passes {
             self.passes.store(next, Relaxed);
@@ -267,7 +276,11 @@ impl File {
         parse: impl FnOnce(&Bytes) -> Result<(usize, T)>,
     ) -> Result<Arc<T>> {
         let offset = self.footer.place(section, page.clone())?.start;
-        self.cache.get((self.number, offset), || {
+        let admission = match (section, access) {
+            (Section::Narrow | Section::Wide, Access::Random) => Admission::AtSecondMiss,
+            _ => Admission::AtOnce,
+        };
+        self.cache.get((self.number, offset), admission, || {
             let page = self.pages(section, page.clone(), access)?.unseal(&self.footer, page)?;
             parse(&page).map(|(extra, parsed)| (parsed, page.len() + extra))
         })

@@ -20,7 +20,7 @@
 //! | `chunk`, `codec` | the encodings of one column in one block; integers of variable length |
 //! | `shape`, `rows`, `block` | a relation's columns and the parts of its keys; a row as cells and back; a block of versions |
 //! | `file` | the layout of a file, its writer, its index and filter, and cursors |
-//! | `cache` | the pages that all files keep in memory under one budget |
+//! | `cache`, `misses` | the pages that all files keep in memory under one budget; which of them enter |
 //! | `runs` | slices and runs, reads across them, samples, the choice of merges, and what a merge keeps |
 
 mod block;
@@ -32,6 +32,7 @@ mod file;
 mod file_id;
 #[doc(hidden)]
 pub mod fuzzing;
+mod misses;
 mod rows;
 mod runs;
 mod shape;
@@ -44,6 +45,7 @@ pub use file::{
     Access, ColumnBounds, File, FileOptions, FileSummary, FileWriter, PlainRows, Projection, Source,
 };
 pub use file_id::FileId;
+pub use misses::RecentMisses;
 pub use rows::Width;
 pub use runs::{
     Chores, Fate, KeySpan, Merge, MergePolicy, Retention, Rewrite, Runs, RunsCursor, Sample, Slice,

@@ -20,6 +20,8 @@ pub enum Width {
     Varying,
 }
 
+/// A row begins with its [`Header`], and then has a bit for each column that is NULL.
+const HEADER_BYTES: usize = 3;
 const DECIMAL: usize = 256;
 const VARYING: usize = 257;
 
@@ -84,25 +86,29 @@ pub(crate) struct Header {
 }
 
 /// Replaces `cells` by those of a row, and returns its header and its tail. It is `None` unless
-/// [`join`] gives the same bytes again. `buffer` is overwritten.
+/// [`join`] gives the same bytes again: no length has a needless byte, and the bitmap no spare bit.
+#[inline]
 pub(crate) fn split<'a>(
     row: &'a [u8],
     widths: &[Width],
     cells: &mut Vec<Option<&'a [u8]>>,
-    buffer: &mut Vec<u8>,
 ) -> Option<(Header, &'a [u8])> {
     let mut reader = RowReader::new(row).ok()?;
-    cells.clear();
-    for width in widths.get(..reader.column_count())? {
-        let bytes = if let Width::Fixed(bytes) = width { Some(*bytes) } else { None };
-        cells.push(reader.next_bytes(bytes).ok()??);
+    let columns = reader.column_count();
+    let mut joined = HEADER_BYTES + columns.div_ceil(8);
+    if !columns.is_multiple_of(8) && row[joined - 1] >> (columns % 8) != 0 {
+        return None;
     }
-    let header = Header { format: row[0], columns: u16::try_from(cells.len()).ok()? };
-    buffer.clear();
-    join(header, widths, buffer, |column, out| {
-        cells[column].inspect(|cell| out.extend_from_slice(cell)).is_some()
-    });
-    Some((header, row.strip_prefix(buffer.as_slice())?))
+    cells.clear();
+    for width in widths.get(..columns)? {
+        let bytes = if let Width::Fixed(bytes) = width { Some(*bytes) } else { None };
+        let cell = reader.next_bytes(bytes).ok()??;
+        let length_bytes = |len: usize| (len | 1).ilog2() as usize / 7 + 1;
+        joined += cell.map_or(0, |it| it.len() + bytes.map_or(length_bytes(it.len()), |_| 0));
+        cells.push(cell);
+    }
+    let header = Header { format: row[0], columns: u16::try_from(columns).ok()? };
+    (joined + reader.unread().len() == row.len()).then(|| (header, reader.unread()))
 }
 
 /// One cell of a row of these columns; `None` if the row lacks it, and `Some(None)` for NULL.

@@ -29,9 +29,3 @@ pub(crate) type Position<'a> = (&'a [u8], Reverse<Timestamp>);
 pub(crate) fn start_of(key: &[u8]) -> Position<'_> {
     (key, Reverse(Timestamp::MAX))
 }
-
-impl<'a> Version<'a> {
-    pub(crate) fn position(&self) -> Position<'a> {
-        (self.key, Reverse(self.stamp.written))
-    }
-}

@@ -13,12 +13,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::Waker;
 
 use common::ids::{RelationId, Timestamp};
 use parking_lot::Mutex;
+use table_files::RecentMisses;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::preload::Misses;
@@ -28,7 +29,6 @@ use crate::tree::{Fence, LEAF_BYTES, Leaf, Position, Seek, Tree};
 /// Once the budget is used up, one in so many misses loads a leaf: loading costs several reads, and
 /// most keys of a table that does not fit are not read again before their leaf is evicted.
 const MISSES_PER_LOAD: u64 = 16;
-const MISSED_MAX: usize = 1 << 20;
 /// The budget counts as used up when less than this part of it is left.
 const SLACK_PART: usize = 32;
 /// The allocator rounds a size up by about this part.
@@ -42,8 +42,8 @@ pub(crate) struct Budget {
     bytes_max: AtomicUsize,
     bytes: AtomicUsize,
     misses: AtomicU64,
-    /// Hashes of the last missed keys of large relations, about as many as leaves fit.
-    missed: Box<[AtomicU32]>,
+    /// The last missed keys of large relations, about as many as leaves fit.
+    missed: RecentMisses,
     /// Held while leaves are evicted. Locked before any base's leaves.
     bases: Mutex<Vec<Weak<Resident>>>,
     /// Woken when there are leaves to [preload](super::preload).
@@ -52,7 +52,7 @@ pub(crate) struct Budget {
 
 impl Budget {
     pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
-        let missed = (0..=(bytes_max / LEAF_BYTES).min(MISSED_MAX)).map(|_| 0.into()).collect();
+        let missed = RecentMisses::new(bytes_max / LEAF_BYTES);
         Arc::new(Self { bytes_max: bytes_max.into(), missed, ..Self::default() })
     }
 
@@ -76,12 +76,8 @@ impl Budget {
     /// Whether a missed key is likely to be read again while its leaf stays. In a relation with
     /// more bytes than the budget, that holds only if it was missed a short time before.
     pub(super) fn expects_reuse(&self, (relation, bytes): (RelationId, u64), key: &[u8]) -> bool {
-        if bytes <= self.limit() as u64 {
-            return true;
-        }
-        let hash = xxh3_64_with_seed(key, relation.0.into());
-        let (slot, mark) = ((hash >> u32::BITS) as usize % self.missed.len(), hash as u32);
-        self.missed[slot].swap(mark, Relaxed) == mark
+        bytes <= self.limit() as u64
+            || self.missed.is_repeated(xxh3_64_with_seed(key, relation.0.into()))
     }
 
     /// Whether a miss should load a leaf.

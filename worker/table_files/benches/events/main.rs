@@ -1,8 +1,8 @@
 //! What the events of [`workload`] cost in table files, on one thread:
 //! `cargo bench -p table_files -- [EVENTS [uuid]]`. With `uuid`, that is the key of a hash table.
 //!
-//! Only the files are measured: there is no log and no memtable, and the operating system may cache
-//! them. Times are those of the thread on a processor, so they leave out waits for the disk.
+//! Only the files are measured: there is no log and no memtable, and the operating system has them
+//! in its cache. Times are those of the thread on a processor, so they leave out waits for the disk.
 
 #![allow(
     clippy::unwrap_used,
@@ -40,6 +40,8 @@ fn main() {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let [table, by_uuid, _] = load(events, key, folder);
 
+    // The operating system may have dropped the files that were written first.
+    table.files().chain(by_uuid.files()).for_each(|file| file.verify().unwrap());
     let some_event = |read| workload::draw(read, 0, events);
     let row = |key: &[u8]| {
         table.runs.find(key, Timestamp::MAX, |_| true, |it| it.value.unwrap().to_vec())

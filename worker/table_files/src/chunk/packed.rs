@@ -39,6 +39,9 @@ pub(super) struct Packing {
 impl Packing {
     pub(super) fn of(numbers: &[i64]) -> Self {
         let base = numbers.iter().copied().min().unwrap_or(0);
+        if numbers.iter().all(|number| *number == base) {
+            return Self { base, step: 1, slope: 0, bits: 0 };
+        }
         let above = |number: &i64| number.wrapping_sub(base) as u64;
         let mut step = 0;
         for number in numbers {
@@ -82,6 +85,9 @@ impl Packing {
         put_signed(self.base, out);
         put_number(self.step, out);
         put_signed(self.slope, out);
+        if self.bits == 0 && self.slope == 0 {
+            return;
+        }
         let (mut waiting, mut waiting_bits) = (0_u128, 0);
         for (index, number) in numbers.iter().enumerate() {
             let distance = self.steps(number.wrapping_sub(self.number(index, 0)) as u64);

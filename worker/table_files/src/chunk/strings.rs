@@ -9,6 +9,7 @@
 //! | plain | a common prefix, the packed offsets of the remainders, and the remainders | what nothing shortens |
 //! | symbols | the same, with each remainder in the codes of the file's [symbol table](super::symbols) | text and JSON |
 
+use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -111,8 +112,12 @@ enum Layout {
 }
 
 impl Strings {
-    pub(crate) fn encode(cells: &[&[u8]], symbols: Option<&mut SymbolTrainer>, out: &mut Vec<u8>) {
-        let dictionary = dictionary_of(cells);
+    pub(crate) fn encode(
+        (cells, may_repeat): (&[&[u8]], bool),
+        symbols: Option<&mut SymbolTrainer>,
+        out: &mut Vec<u8>,
+    ) {
+        let dictionary = may_repeat.then(|| dictionary_of(cells)).flatten();
         put_count(dictionary.as_ref().map_or(0, |(distinct, _)| distinct.len()), out);
         let cells = dictionary.as_ref().map_or(cells, |(distinct, codes)| {
             Packed::encode(codes, out);
@@ -120,9 +125,12 @@ impl Strings {
         });
 
         // The size of each encoding is known without writing it, apart from that with symbols.
-        let prefix = common_prefix(cells);
-        let remainders: Vec<&[u8]> = cells.iter().map(|cell| &cell[prefix.len()..]).collect();
         let offsets = varying_offsets(cells);
+        let prefix = match offsets.as_deref() {
+            Some([first, ..]) => &cells[0][..usize::from(*first)],
+            Some([]) | None => common_prefix(cells),
+        };
+        let remainders: Vec<&[u8]> = cells.iter().map(|cell| &cell[prefix.len()..]).collect();
         let bytes = match &offsets {
             Some(offsets) => offsets.len() * cells.len(),
             None => remainders.iter().map(|rest| rest.len()).sum(),
@@ -169,7 +177,32 @@ impl Strings {
 
     #[inline]
     pub(crate) fn append(&self, index: usize, out: &mut Vec<u8>) {
-        self.append_stored(self.codes.as_ref().map_or(index, |it| it.get(index) as usize), out);
+        self.append_stored(self.stored_index(index), out);
+    }
+
+    #[inline]
+    fn stored_index(&self, index: usize) -> usize {
+        self.codes.as_ref().map_or(index, |codes| codes.get(index) as usize)
+    }
+
+    /// Prepares comparisons of its strings with another. `buffer` is overwritten.
+    #[inline]
+    pub(crate) fn probe<'a>(&'a self, other: &'a [u8], buffer: &'a mut Vec<u8>) -> Probe<'a> {
+        let mut tie = self.common.len().cmp(&other.len());
+        if let Layout::Masked { offsets } = &self.layout {
+            // Only the varying bytes count, up to the first place where all differ from `other`.
+            let mut varying = offsets.iter().peekable();
+            buffer.clear();
+            for (offset, (own, other)) in self.common.iter().zip(other).enumerate() {
+                if varying.next_if(|it| usize::from(**it) == offset).is_some() {
+                    buffer.push(*other);
+                } else if own != other {
+                    tie = own.cmp(other);
+                    break;
+                }
+            }
+        }
+        Probe { strings: self, other, buffer, tie }
     }
 
     /// Adds the strings at some indexes. `buffer` is overwritten.
@@ -235,6 +268,31 @@ impl Strings {
                 }
             }
         }
+    }
+}
+
+/// Compares strings with another one. Masked strings are compared as they are stored.
+pub(crate) struct Probe<'a> {
+    strings: &'a Strings,
+    other: &'a [u8],
+    /// For masked strings, the bytes of `other` at their offsets. Otherwise, room for one string.
+    buffer: &'a mut Vec<u8>,
+    /// The order of a masked string that has those bytes.
+    tie: Ordering,
+}
+
+impl Probe<'_> {
+    #[inline]
+    pub(crate) fn compare(&mut self, index: usize) -> Ordering {
+        let Layout::Masked { offsets } = &self.strings.layout else {
+            self.buffer.clear();
+            self.strings.append(index, self.buffer);
+            return (**self.buffer).cmp(self.other);
+        };
+        let start = self.strings.stored_index(index).wrapping_mul(offsets.len());
+        let own = self.strings.data.get(start..).unwrap_or_default();
+        let difference = own.iter().zip(&*self.buffer).find(|(own, other)| own != other);
+        difference.map_or(self.tie, |(own, other)| own.cmp(other))
     }
 }
 

@@ -20,9 +20,9 @@ const BLOCKS_PER_READ: usize = 16;
 /// How much of a file a reader expects to need.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
-    /// It reads single blocks, and caches them.
+    /// It reads single blocks, and caches those that are likely to be read again.
     Random,
-    /// The same, but it is likely to go on to many further blocks.
+    /// It reads single blocks, caches all, and is likely to go on to many further blocks.
     Onward,
     /// It reads single blocks, and caches none.
     Once,

@@ -85,7 +85,7 @@ impl IndexBuilder {
     /// The page of the items so far. The next page's items begin where these end.
     pub(super) fn finish(&mut self) -> Vec<u8> {
         let mut page = Vec::new();
-        Positions::encode(&self.keys.all(), &self.written, &mut page);
+        Positions::encode((&self.keys.all(), true), &self.written, &mut page);
         for offsets in &mut self.offsets {
             Numbers::encode(offsets, &mut page);
             offsets.drain(..offsets.len() - 1);

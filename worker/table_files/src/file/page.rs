@@ -61,7 +61,8 @@ impl Sections {
         self.bytes.iter().map(Vec::len).sum()
     }
 
-    /// Appends a page. It is compressed if that saves an eighth.
+    /// Appends a page. It is compressed only if that saves a quarter: a read by key must then expand
+    /// the whole page, which takes longer than all else that it does.
     pub(super) fn push(&mut self, section: Section, mut contents: Vec<u8>) {
         if let Some(tamper) = &mut self.tamper {
             tamper(&mut contents);
@@ -69,7 +70,7 @@ impl Sections {
         let out = &mut self.bytes[section as usize];
         let start = out.len();
         let compressed = (section != Section::Filter).then(|| lz4_flex::block::compress(&contents));
-        if let Some(compressed) = compressed.filter(|it| it.len() < contents.len() / 8 * 7) {
+        if let Some(compressed) = compressed.filter(|it| it.len() < contents.len() / 4 * 3) {
             put_count(contents.len(), out);
             out.extend_from_slice(&compressed);
             out.push(LZ4);

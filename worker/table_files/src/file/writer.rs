@@ -1,6 +1,6 @@
 //! Writes a file in memory, from versions that come in their order.
 
-use std::cmp::Reverse;
+use std::cmp::Ordering;
 
 use common::ids::Timestamp;
 
@@ -111,8 +111,11 @@ impl FileWriter {
     /// Adds a version, which must come after all others.
     pub fn push(&mut self, version: &Version<'_>) {
         let is_first = self.summary.versions == 0;
-        let last = (&*self.summary.last_key, Reverse(self.last_written));
-        assert!(is_first || last < version.position(), "versions are written in their order");
+        let order = (!is_first).then(|| version.key.cmp(&self.summary.last_key));
+        let is_repeated = order.is_some_and(Ordering::is_eq);
+        let is_older = is_repeated && version.stamp.written < self.last_written;
+        let follows = is_older || order.is_none_or(Ordering::is_gt);
+        assert!(follows, "versions are written in their order");
         // A large value gets a block of its own, which reads of other keys leave out.
         let bytes = version.key.len() + version.value.map_or(0, <[u8]>::len);
         if self.block.count() == BLOCK_VERSIONS_MAX
@@ -123,14 +126,14 @@ impl FileWriter {
                 self.end_group();
             }
         }
-        self.block.push(version);
+        self.block.push(version, is_repeated);
         self.filter.push(self.options.shape.key.prefixes(version.key));
 
         let summary = &mut self.summary;
         if is_first {
             summary.first_key = version.key.to_vec();
         }
-        summary.superseded += u64::from(!is_first && summary.last_key == version.key);
+        summary.superseded += u64::from(is_repeated);
         version.key.clone_into(&mut summary.last_key);
         summary.versions += 1;
         summary.row_bytes += bytes as u64;

@@ -252,3 +252,20 @@ fn the_cache_keeps_its_budget_and_no_block_of_a_scan() {
     read(&runs, KeySpan::ALL, false, Access::Random).unwrap();
     assert!((100_000..=200_000).contains(&cache.bytes()), "{cache:?}");
 }
+
+#[test]
+fn a_full_cache_admits_a_block_when_it_is_missed_again() {
+    let entries = index_entries(50_000);
+    let (file, source) = Counted::open(write(&index_options(KeyPart::Rest), &entries), 200_000);
+    let runs = runs_of(&file);
+    let bytes_read = |at: usize| {
+        let found = runs.find(&entries[at].key, Timestamp::MAX, |_| true, Owned::of).unwrap();
+        assert_eq!(found.as_ref(), Some(&entries[at]));
+        source.take()
+    };
+    assert_eq!([0; 2].map(bytes_read).map(|bytes| bytes > 0), [true, false]);
+    read(&runs, KeySpan { lo: &[], hi: Some(&entries[45_000].key) }, false, Access::Onward)
+        .unwrap();
+    bytes_read(49_000);
+    assert_eq!([49_999; 3].map(bytes_read).map(|bytes| bytes > 0), [true, true, false]);
+}
