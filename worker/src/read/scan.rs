@@ -493,10 +493,8 @@ impl Scan {
         };
         let end = if self.by_columns {
             let layout = Arc::clone(&visit.columns.layout);
-            if let Some(passing) = &mut self.passing
-                && let Some(tests) = passing.tests(&self.core, (self.table, &layout))?
-            {
-                cursor.progress.passing(tests);
+            if let Some(passing) = &mut self.passing {
+                passing.direct(&self.core, (self.table, &layout), &mut cursor.progress)?;
             }
             view.scan_columns(
                 range,

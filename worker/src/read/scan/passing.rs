@@ -3,11 +3,14 @@
 //! Columns that cannot stay in the cache would take the memory in which the operating system keeps
 //! the files, where the same rows need a fraction of it. A passing scan also decodes only the rows
 //! that its bounds and the keys of its joins allow.
+//!
+//! Any other scan fills only a part of the cache. Fresh memory can cost more than decoding, so a
+//! scan that is never repeated should take little of it, and should not evict what others use.
 
 use batch::scan::keys::JoinKeys;
 use batch::scan::{AccessPath, ScanPiece, ScanSpec, TableSize};
 use common::ids::RelationId;
-use storage::{ColumnTest, RowColumn, RowLayout, ScanRange};
+use storage::{ColumnTest, Progress, RowColumn, RowLayout, ScanRange};
 
 use crate::core::Core;
 use crate::error::Result;
@@ -17,6 +20,8 @@ const SHARE_MAX: f64 = 2.0;
 /// The same for one that may leave out rows. If it is repeated, its columns only have to fit.
 const SIEVED_SHARE_MAX: f64 = 0.25;
 const REPEATED_SHARE_MAX: f64 = 1.0;
+/// One scan adds at most this share of the cache.
+const KEPT_SHARE_MAX: f64 = 0.125;
 /// So many streams are remembered, in order to notice that one is repeated.
 const REMEMBERED_MAX: usize = 256;
 
@@ -28,8 +33,15 @@ pub(super) struct Passing {
     stream: usize,
     join_keys: Vec<JoinKeys>,
     share_max: f64,
-    /// Whether it passes, once that is decided.
-    passes: Option<bool>,
+    /// How it uses the cache, once that is decided.
+    usage: Option<Usage>,
+}
+
+#[derive(Clone, Copy)]
+enum Usage {
+    Passes,
+    /// Each piece may add this share of the cache.
+    Keeps(f64),
 }
 
 impl Passing {
@@ -48,33 +60,46 @@ impl Passing {
             stream,
             join_keys: spec.join_keys.clone(),
             share_max: if is_sieved { SIEVED_SHARE_MAX } else { SHARE_MAX },
-            passes: (spec.size == TableSize::Huge).then_some(true),
+            usage: (spec.size == TableSize::Huge).then_some(Usage::Passes),
         })
     }
 
-    /// The tests of the joins that have their keys by now; `None` if the scan fills the cache. The
-    /// first call may read the disk.
-    pub(super) fn tests(
+    /// Tells the scan of a piece how to use the cache. A passing one gets the tests of the joins
+    /// that have their keys by now. The first call may read the disk.
+    pub(super) fn direct(
         &mut self,
         core: &Core,
-        (relation, layout): (RelationId, &RowLayout),
-    ) -> Result<Option<impl Iterator<Item = ColumnTest>>> {
-        if self.passes.is_none() {
-            let mut share = 0.0;
-            for ScanPiece { partition, lo, hi, .. } in &self.pieces {
-                let range = ScanRange { relation, lo, hi: hi.as_deref(), reverse: false };
-                share += core.engine.view(partition.shard).cache_share(range, layout)?;
-            }
-            share *= self.streams as f64;
-            let is_repeated = || note_stream(core, (relation, self.stream, layout.columns.clone()));
-            self.passes =
-                Some(share > self.share_max && (share > REPEATED_SHARE_MAX || !is_repeated()));
-        }
+        scanned: (RelationId, &RowLayout),
+        progress: &mut Progress,
+    ) -> Result<()> {
+        let usage = self.usage.map_or_else(|| self.decide(core, scanned), Ok)?;
+        self.usage = Some(usage);
         let test = |keys: &JoinKeys| {
             let set = keys.set(self.stream)?;
             Some(ColumnTest::new(keys.column, move |number| set.may_have(number)))
         };
-        Ok((self.passes == Some(true)).then(|| self.join_keys.iter().filter_map(test)))
+        match usage {
+            Usage::Passes => progress.passing(self.join_keys.iter().filter_map(test)),
+            Usage::Keeps(share) => progress.keep_at_most(share),
+        }
+        Ok(())
+    }
+
+    fn decide(&self, core: &Core, (relation, layout): (RelationId, &RowLayout)) -> Result<Usage> {
+        let mut share = 0.0;
+        for ScanPiece { partition, lo, hi, .. } in &self.pieces {
+            let range = ScanRange { relation, lo, hi: hi.as_deref(), reverse: false };
+            share += core.engine.view(partition.shard).cache_share(range, layout)?;
+        }
+        share *= self.streams as f64;
+        let is_repeated = || note_stream(core, (relation, self.stream, layout.columns.clone()));
+        Ok(if share > self.share_max && (share > REPEATED_SHARE_MAX || !is_repeated()) {
+            Usage::Passes
+        } else if share > KEPT_SHARE_MAX {
+            Usage::Keeps(KEPT_SHARE_MAX / (self.streams * self.pieces.len()) as f64)
+        } else {
+            Usage::Keeps(f64::INFINITY)
+        })
     }
 }
 

@@ -17,6 +17,8 @@ use crate::version::successor;
 
 /// A column reserves at most about so much for each row that it expects, even for NULL.
 const RESERVED_CELL_BYTES: usize = 20;
+/// A block is cheap if its rows came so many at a time, on average.
+const CHEAP_ROWS_MIN: usize = 32;
 
 /// What was read of the base.
 pub(super) struct Read {
@@ -27,6 +29,8 @@ pub(super) struct Read {
     pub(super) end: Option<Until>,
     /// It did not end at a version that is undecided.
     pub(super) is_clean: bool,
+    /// Most of its rows came column by column, so making it again would cost little.
+    pub(super) is_cheap: bool,
 }
 
 /// Reads the newest rows of the base, so many, or up to the first key whose newest version is
@@ -61,8 +65,9 @@ pub(super) fn read(
         last.1
     };
     let bytes_max = if rows_max < usize::MAX { BLOCK_BYTES } else { usize::MAX };
-    let (mut versions, mut examined) = (Vec::new(), 0);
+    let (mut versions, mut examined, mut steps) = (Vec::new(), 0, 0);
     while cursor.step().map_err(base.error())? {
+        steps += 1;
         if decided.as_deref() == Some(cursor.key()) {
             continue;
         }
@@ -105,7 +110,8 @@ pub(super) fn read(
     }
     let (mut columns, rows) = rows.finish().map_err(|error| corrupt(base, &error))?;
     columns.iter_mut().for_each(|column| column.shrink_to_fit());
-    Ok(Read { contents: Contents::new(rows, newest), columns, end, is_clean })
+    let is_cheap = rows >= steps * CHEAP_ROWS_MIN;
+    Ok(Read { contents: Contents::new(rows, newest), columns, end, is_clean, is_cheap })
 }
 
 /// How many versions the files of a range have, or `limit` if that is less.

@@ -13,7 +13,8 @@
 //!
 //! A scan whose columns would not stay in the cache is [passing](Progress::passing). It uses the
 //! blocks that are there, and keeps none of those that it makes. So these need only the rows that
-//! its [sieve](super::sieve) lets through.
+//! its [sieve](super::sieve) lets through. Another large scan may be [limited](Progress::keep_at_most)
+//! in how many blocks it keeps.
 //!
 //! Keys take more time and memory than most columns. A block gets them only when a scan needs a
 //! part of it, or has rows of memtables to merge into it.
@@ -29,7 +30,7 @@ use common::row::RowError;
 use table_files::{ColumnBounds, Width};
 
 use super::bounds::next_within;
-use super::column_block::read;
+use super::column_block::{Read, read};
 use super::merge::Merge;
 use super::scan;
 use super::sieve::{ColumnTest, Sieve};
@@ -85,6 +86,9 @@ pub struct Progress {
     has_merged: bool,
     /// Of a passing scan: its tests, of which the first are those of the bounds.
     tests: Option<Vec<ColumnTest>>,
+    /// The share of the cache that its cheap blocks have taken, and may take.
+    kept_share: f64,
+    kept_share_max: f64,
 }
 
 impl Progress {
@@ -93,7 +97,19 @@ impl Progress {
     pub fn new(wide: bool) -> Self {
         let (bounds, wanted_until) = (Arc::default(), Vec::new());
         let (rows, rows_left, failures, has_merged, tests) = Default::default();
-        Self { wide, rows, rows_left, failures, bounds, wanted_until, has_merged, tests }
+        let (kept_share, kept_share_max) = (0.0, f64::INFINITY);
+        Self {
+            wide,
+            rows,
+            rows_left,
+            failures,
+            bounds,
+            wanted_until,
+            has_merged,
+            tests,
+            kept_share,
+            kept_share_max,
+        }
     }
 
     /// The same for a reader that needs only the rows within all these bounds. It may get others.
@@ -105,6 +121,22 @@ impl Progress {
     /// Makes it keep no columns. From now on it may also leave out rows that fail these tests.
     pub fn passing(&mut self, tests: impl Iterator<Item = ColumnTest>) {
         self.tests = Some(self.bounds.iter().map(ColumnTest::within).chain(tests).collect());
+    }
+
+    /// Limits the share of the cache that it fills with columns which the files give as they are.
+    /// Those that it had to put together from several runs are kept all the same.
+    pub fn keep_at_most(&mut self, share: f64) {
+        self.kept_share_max = share;
+    }
+
+    /// Whether the cache is to get these columns. If so, they count against the limit.
+    fn keeps(&mut self, base: &BaseView, read: &Read) -> bool {
+        let keeps = !read.is_cheap || self.kept_share < self.kept_share_max;
+        if keeps && read.is_cheap {
+            let bytes: usize = read.columns.iter().map(|it| it.get_array_memory_size()).sum();
+            self.kept_share += bytes as f64 / base.blocks.capacity().max(1) as f64;
+        }
+        keeps
     }
 
     /// How many rows came one by one.
@@ -138,6 +170,16 @@ struct ScannedBlock {
     lo: Box<[u8]>,
     end: Until,
     contents: Arc<Contents>,
+}
+
+impl ScannedBlock {
+    /// Of what was read between two keys; `None` if that has ended at the first.
+    fn of((lo, end): (&[u8], Until), layout: &RowLayout, read: Read) -> Option<Self> {
+        let end = Some(read.end.unwrap_or(end)).filter(|end| end.key() != Some(lo))?;
+        let mut contents = read.contents;
+        contents.add(layout, read.columns);
+        Some(Self { lo: Box::from(lo), end, contents: Arc::new(contents) })
+    }
 }
 
 /// One call of [`View::scan_columns`].
@@ -304,7 +346,7 @@ impl ColumnScan<'_> {
     /// The block of the base that a key is in, with the wanted columns; `None` where the base has
     /// what columns cannot show.
     fn scanned(
-        &self,
+        &mut self,
         base: &BaseView,
         position: &[u8],
     ) -> Result<Option<ScannedBlock>, StorageError> {
@@ -324,7 +366,7 @@ impl ColumnScan<'_> {
 
     /// What is `there` of a block, with all columns of a layout. The cache gets those too.
     fn completed(
-        &self,
+        &mut self,
         base: &BaseView,
         (lo, end): (&[u8], &Until),
         there: Option<Arc<Contents>>,
@@ -345,6 +387,7 @@ impl ColumnScan<'_> {
             &layout,
             Sieve::default(),
         )?;
+        let keeps = self.progress.keeps(base, &read);
         let mut all = match there.as_deref() {
             // The same state of the base has the same rows.
             Some(there) if there.rows() == read.contents.rows() && read.is_clean => there.clone(),
@@ -353,7 +396,8 @@ impl ColumnScan<'_> {
         };
         all.add(&layout, read.columns);
         let all = Arc::new(all);
-        if let Found::Block(block) = base.blocks.find(self.relation, lo)
+        if keeps
+            && let Found::Block(block) = base.blocks.find(self.relation, lo)
             && (&*block.lo, block.hi.as_deref()) == (lo, end.key())
         {
             block.hold(&all);
@@ -363,7 +407,7 @@ impl ColumnScan<'_> {
 
     /// The keys of a block's rows.
     fn keys(
-        &self,
+        &mut self,
         base: &BaseView,
         scanned: &ScannedBlock,
     ) -> Result<Option<ArrayRef>, StorageError> {
@@ -378,18 +422,21 @@ impl ColumnScan<'_> {
 
     /// Makes a block of the rows from a key on, for the cache.
     fn new_block(
-        &self,
+        &mut self,
         base: &BaseView,
         position: &[u8],
         next: Option<&[u8]>,
     ) -> Result<Option<ScannedBlock>, StorageError> {
         let (end, how) = (self.earlier(Until::of(next)), (self.progress.has_merged, usize::MAX));
-        let scanned = self.read_block(base, (position, end), how, Sieve::default())?;
-        Ok(scanned.inspect(|ScannedBlock { end, contents, .. }| {
-            if contents.rows() > base.blocks.block_rows() / KEPT_PART_MIN {
-                base.blocks.insert(self.relation, position, end.key(), contents);
-            }
-        }))
+        let (layout, read) = self.read_block(base, (position, &end), how, Sieve::default())?;
+        let keeps = self.progress.keeps(base, &read);
+        Ok(ScannedBlock::of((position, end), &layout, read).inspect(
+            |ScannedBlock { end, contents, .. }| {
+                if keeps && contents.rows() > base.blocks.block_rows() / KEPT_PART_MIN {
+                    base.blocks.insert(self.relation, position, end.key(), contents);
+                }
+            },
+        ))
     }
 
     /// Makes a block that may lack the rows which fail a test. Its keys cannot be added later.
@@ -411,16 +458,18 @@ impl ColumnScan<'_> {
             }
             Some(_) => (all, (true, rows)),
         };
-        self.read_block(base, (position, end), how, Sieve::new(tests))
+        let (layout, read) = self.read_block(base, (position, &end), how, Sieve::new(tests))?;
+        Ok(ScannedBlock::of((position, end), &layout, read))
     }
 
+    /// Also returns the columns that it has read.
     fn read_block(
         &self,
         base: &BaseView,
-        (position, end): (&[u8], Until),
+        (position, end): (&[u8], &Until),
         (with_keys, examined_max): (bool, usize),
         sieve: Sieve<'_>,
-    ) -> Result<Option<ScannedBlock>, StorageError> {
+    ) -> Result<(RowLayout, Read), StorageError> {
         let range =
             ScanRange { relation: self.relation, lo: position, hi: end.key(), reverse: false };
         let keys = with_keys.then_some(RowColumn::Key);
@@ -428,13 +477,7 @@ impl ColumnScan<'_> {
             self.layout.with_columns(self.layout.columns.iter().copied().chain(keys).collect());
         let limits = (base.blocks.block_rows(), examined_max);
         let read = read(base, &self.view.transactions, range, limits, &layout, sieve)?;
-        let end = read.end.unwrap_or(end);
-        if end.key() == Some(position) {
-            return Ok(None);
-        }
-        let mut contents = read.contents;
-        contents.add(&layout, read.columns);
-        Ok(Some(ScannedBlock { lo: Box::from(position), end, contents: Arc::new(contents) }))
+        Ok((layout, read))
     }
 
     /// The wanted columns of a part of a block, with the memtables' rows, and how many rows there

@@ -130,6 +130,39 @@ fn cached_columns_get_their_keys_when_rows_change_or_a_part_is_read() {
     assert_eq!(numbers(ALL), expected);
 }
 
+#[test]
+fn a_limited_scan_caches_a_part_of_its_columns_unless_it_has_merged_them() {
+    for runs in [1, 2] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path(), 4 << 20);
+        engine.append(&[vec![(SHARD, shape())]]).unwrap();
+        for run in 0..runs {
+            let keys = (0..60_000).filter(|key| key % runs == run);
+            engine
+                .append(&[write(1 + run, keys.map(|key| row(key, Some(key))).collect())])
+                .unwrap();
+            engine.checkpoint().unwrap();
+        }
+        let layout = one_column(types().into(), 1);
+        let cached_after_scan = |_| {
+            let (mut progress, mut numbers) = (Progress::new(true), Vec::new());
+            let mut visit = |piece: Piece<'_>| {
+                let Piece::Columns { columns, .. } = piece else { panic!("{piece:?}") };
+                numbers.extend_from_slice(columns[0].as_primitive::<Int64Type>().values());
+                ControlFlow::Continue(())
+            };
+            progress.keep_at_most(f64::MIN_POSITIVE);
+            let (view, at) = (engine.view(SHARD), (Timestamp(9), None));
+            view.scan_columns(ALL, at, &layout, &mut progress, &mut visit).unwrap();
+            assert!(numbers.into_iter().eq(0..60_000));
+            engine.stats().column_bytes
+        };
+        let cached: Vec<u64> = (0..12).map(cached_after_scan).collect();
+        assert!(cached[11] >= 8 * 60_000, "{cached:?}");
+        assert_eq!(cached[0] < cached[1] && cached[1] < cached[11], runs == 1, "{cached:?}");
+    }
+}
+
 /// Of each type that files decode in its own way: a value for any number.
 fn values_of(number: u64) -> Vec<(SqlType, Datum)> {
     let random = number.wrapping_mul(0x9e37_79b9_7f4a_7c15).cast_signed();

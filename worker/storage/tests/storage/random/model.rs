@@ -572,6 +572,7 @@ fn found_columns(
     if (at % 3 + pieces as u64 % 3).is_multiple_of(3) {
         progress.passing(std::iter::empty());
     }
+    progress.keep_at_most([0.0, 0.001, f64::INFINITY][at as usize / 3 % 3]);
     let (mut out, mut lo) = (Vec::new(), range.lo.to_vec());
     let whole = columns.len() == 4;
     loop {
