@@ -31,9 +31,12 @@ const TRANSACTIONS_SHARD: ShardId = ShardId(0);
 /// Of what a transaction's end takes: nobody rolls back before it.
 pub(crate) const LAST_STAGE: u32 = u32::MAX;
 
-/// A transaction's inserts take implicit locks once it has a lock for every so many bytes of a
-/// batch. Its locks then take about 3 % of the statements' budget. Other locks spill at twice that.
-const BATCH_BYTES_PER_LOCK: usize = 4;
+/// A transaction's inserts take implicit locks once it has so many. With more in the table, each
+/// further row of a load would miss the processor's cache twice.
+const EXPLICIT_LOCKS_MAX: usize = 32 << 10;
+/// A transaction's other locks spill once it has one for every so many bytes of a batch. They then
+/// take about 6 % of the statements' budget.
+const BATCH_BYTES_PER_LOCK: usize = 2;
 
 pub(crate) type Turn = (Arc<Participant>, OwnedMutexGuard<()>);
 
@@ -53,7 +56,7 @@ impl Core {
         let (participant, _turn) = self.spill_locks(turn).await?;
         participant.refuse_late(request.stage)?;
         let (locks, is_large) =
-            participant.with_held(|held| (held.count(), held.has_more_than(many_locks())));
+            participant.with_held(|held| (held.count(), held.has_more_than(EXPLICIT_LOCKS_MAX)));
         let entry = Admission {
             version: request.catalog_version,
             stage: request.stage,
@@ -352,7 +355,8 @@ impl Core {
     /// Spills the locks of a transaction that has too many in memory. The turn lasts until that is
     /// done, even if the call is given up.
     pub(super) async fn spill_locks(&self, turn: Turn) -> Result<Turn> {
-        if turn.0.with_held(|held| held.count_since_spill()) <= 2 * many_locks() {
+        let locks_max = batch::memory::batch_bytes() / BATCH_BYTES_PER_LOCK;
+        if turn.0.with_held(|held| held.count_since_spill()) <= locks_max {
             return Ok(turn);
         }
         let locks = Arc::clone(&self.locks);
@@ -505,10 +509,6 @@ impl Core {
             self.sizes.add(at, &sizes);
         }
     }
-}
-
-fn many_locks() -> usize {
-    batch::memory::batch_bytes() / BATCH_BYTES_PER_LOCK
 }
 
 /// A frame of a transaction that goes on. Its end waits for it, even when the call is given up

@@ -16,7 +16,8 @@ use bytes::Bytes;
 use common::ids::{Timestamp, TransactionId};
 
 use crate::chunk::{
-    ANY_NUMBERS, Bounds, Cells, ChunkBuilder, Numbers, Positions, SymbolTrainer, union,
+    ANY_NUMBERS, Bounds, Cells, ChunkBuilder, ColumnHistory, Numbers, Positions, SymbolTrainer,
+    union,
 };
 use crate::codec::{Input, put_count};
 use crate::error::Result;
@@ -67,7 +68,7 @@ impl Form {
 pub(crate) struct BlockBuilder {
     widths: Vec<Width>,
     /// For each column, and then for the tails.
-    pub(crate) symbols: Vec<SymbolTrainer>,
+    pub(crate) columns: Vec<ColumnHistory>,
     keys: Cells,
     values: Cells,
     /// Each version's stamp, and whether it has a value.
@@ -106,7 +107,7 @@ impl BlockBuilder {
     pub(crate) fn new(widths: &[Width]) -> Self {
         Self {
             widths: widths.to_vec(),
-            symbols: (0..=widths.len()).map(|_| SymbolTrainer::default()).collect(),
+            columns: (0..=widths.len()).map(|_| ColumnHistory::default()).collect(),
             keys: Cells::default(),
             values: Cells::default(),
             stamps: Vec::new(),
@@ -157,17 +158,17 @@ impl BlockBuilder {
             Form::Row(header) => header.columns.into(),
         };
         let complete = forms.iter().map(columns_of).fold(DESCRIBED_COLUMNS_MAX, usize::min);
-        let mut tables = self.symbols.iter().filter(|it| it.is_trained()).count();
+        let mut tables = self.columns.iter().filter(|it| it.symbols.is_trained()).count();
         let (mut encoded, mut places) = (Vec::new(), Vec::with_capacity(chunks.len()));
-        for (column, (chunk, symbols)) in chunks.iter().zip(&mut self.symbols).enumerate() {
+        for (column, (chunk, history)) in chunks.iter().zip(&mut self.columns).enumerate() {
             let start = encoded.len();
             let width = self.widths.get(column).copied().unwrap_or(Width::Varying);
-            let had_table = symbols.is_trained();
+            let had_table = history.symbols.is_trained();
             if !had_table && tables >= DESCRIBED_COLUMNS_MAX {
-                *symbols = SymbolTrainer::Useless;
+                history.symbols = SymbolTrainer::Useless;
             }
-            let own = chunk.encode(&keys, width, symbols, &mut encoded);
-            tables += usize::from(symbols.is_trained() && !had_table);
+            let own = chunk.encode(&keys, width, history, &mut encoded);
+            tables += usize::from(history.symbols.is_trained() && !had_table);
             if let Some(bounds) = bounds.get_mut(column) {
                 *bounds = if column < complete { union(*bounds, own) } else { ANY_NUMBERS };
             }

@@ -51,6 +51,18 @@ pub(crate) fn union(one: Bounds, other: Bounds) -> Bounds {
     (one.0.min(other.0), one.1.max(other.1))
 }
 
+/// After a block whose strings have repeated too little, so many others get no dictionary.
+const BLOCKS_WITHOUT_DICTIONARY: u8 = 7;
+const TELLING_ROWS_MIN: usize = 64;
+
+/// What a writer has learned from the earlier blocks of a column.
+#[derive(Default)]
+pub(crate) struct ColumnHistory {
+    pub(crate) symbols: SymbolTrainer,
+    /// So many further blocks are not searched for repeated strings.
+    blocks_without_dictionary: u8,
+}
+
 /// The values of a column that is to be encoded.
 #[derive(Default)]
 pub(crate) struct ChunkBuilder<'a> {
@@ -76,7 +88,7 @@ impl<'a> ChunkBuilder<'a> {
         &self,
         keys: &[&[u8]],
         width: Width,
-        symbols: &mut SymbolTrainer,
+        history: &mut ColumnHistory,
         out: &mut Vec<u8>,
     ) -> Bounds {
         if self.rows.is_empty() {
@@ -103,7 +115,13 @@ impl<'a> ChunkBuilder<'a> {
             Numbers::encode(&self.values.iter().map(|it| it.len() as i64).collect::<Vec<_>>(), out);
         } else {
             out.push(STRINGS);
-            Strings::encode((&self.values, true), Some(symbols), out);
+            let left = history.blocks_without_dictionary.checked_sub(1);
+            let symbols = Some(&mut history.symbols);
+            let has_dictionary = Strings::encode((&self.values, left.is_none()), symbols, out);
+            // A short block, such as the first, shows too little.
+            let is_useless = !has_dictionary && self.values.len() >= TELLING_ROWS_MIN;
+            history.blocks_without_dictionary =
+                left.unwrap_or(if is_useless { BLOCKS_WITHOUT_DICTIONARY } else { 0 });
         }
         ANY_NUMBERS
     }

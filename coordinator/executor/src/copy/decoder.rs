@@ -186,15 +186,18 @@ impl RowDecoder {
                     self.default_of(*field).map_err(|report| Fault::new((report, None)))?
                 }
                 Source::Field(field) => {
-                    let parse =
-                        || self.parser.value(row, *field, settings).map_err(|it| it.report());
-                    let value =
-                        parsed.get_mut(*field).and_then(Option::take).map_or_else(parse, Ok);
-                    let checked = value.and_then(|value| match &self.target {
-                        Some(target) => target.check_domain(at, &value).map(|()| value),
-                        None => Ok(value),
-                    });
-                    checked.map_err(|report| Fault::new((report, Some(*field))))?
+                    let fault = |report| Fault::new((report, Some(*field)));
+                    let value = match parsed.get_mut(*field).and_then(Option::take) {
+                        Some(value) => value,
+                        None => {
+                            let value = self.parser.value(row, *field, settings);
+                            value.map_err(|error| fault(error.report()))?
+                        }
+                    };
+                    if let Some(target) = &self.target {
+                        target.check_domain(at, &value).map_err(fault)?;
+                    }
+                    value
                 }
                 Source::Default(None) | Source::Called(_) => Datum::Null,
                 Source::Default(Some(default)) => {

@@ -44,8 +44,9 @@ pub(super) struct ReadAhead {
     parser: Arc<FieldParser>,
     /// How many more bytes the session takes by itself; `None` if it takes all.
     bytes_before: Option<usize>,
-    /// So many pieces are parsed while the session writes another.
-    threads: usize,
+    /// So many pieces are parsed while the session writes another. With only one for each core, the
+    /// cores would idle whenever the session is late.
+    pieces: usize,
     filling: Piece,
     parsing: VecDeque<JoinHandle<Piece>>,
     /// Interrupts the threads.
@@ -118,12 +119,12 @@ impl Drop for ReadAhead {
 impl ReadAhead {
     /// It `is_safe` unless user-defined code runs between the rows, which may change a setting.
     pub(super) fn new(parser: &Arc<FieldParser>, is_safe: bool) -> Self {
-        let threads = common::tasks::threads().min(PIECES_MAX);
+        let threads = common::tasks::threads();
         let is_useful = is_safe && !parser.types.is_empty() && threads > 1;
         Self {
             parser: Arc::clone(parser),
             bytes_before: is_useful.then_some(PIECE_BYTES),
-            threads,
+            pieces: (2 * threads).min(PIECES_MAX),
             filling: Piece::default(),
             parsing: VecDeque::new(),
             is_dropped: Arc::default(),
@@ -159,7 +160,7 @@ impl ReadAhead {
     pub(super) fn is_due(&self, all: bool) -> bool {
         match all {
             true => !self.parsing.is_empty() || !self.filling.lines.is_empty(),
-            false => self.parsing.len() > self.threads,
+            false => self.parsing.len() > self.pieces,
         }
     }
 

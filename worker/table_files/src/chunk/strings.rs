@@ -112,11 +112,12 @@ enum Layout {
 }
 
 impl Strings {
+    /// Returns whether it has made a dictionary, which it tries only if the cells `may_repeat`.
     pub(crate) fn encode(
         (cells, may_repeat): (&[&[u8]], bool),
         symbols: Option<&mut SymbolTrainer>,
         out: &mut Vec<u8>,
-    ) {
+    ) -> bool {
         let dictionary = may_repeat.then(|| dictionary_of(cells)).flatten();
         put_count(dictionary.as_ref().map_or(0, |(distinct, _)| distinct.len()), out);
         let cells = dictionary.as_ref().map_or(cells, |(distinct, codes)| {
@@ -152,6 +153,7 @@ impl Strings {
                 }
             }
         }
+        dictionary.is_some()
     }
 
     pub(crate) fn parse(

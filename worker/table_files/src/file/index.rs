@@ -18,7 +18,7 @@ use bytes::Bytes;
 use common::ids::Timestamp;
 
 use super::page::Section;
-use crate::chunk::{Bounds, Cells, Numbers, Positions, SymbolTable, SymbolTrainer};
+use crate::chunk::{Bounds, Cells, ColumnHistory, Numbers, Positions, SymbolTable};
 use crate::codec::{Input, put_count};
 use crate::error::Result;
 use crate::rows::Width;
@@ -111,7 +111,7 @@ impl Root {
     pub(super) fn encode(
         shape: &Shape,
         bounds: &[Vec<Bounds>],
-        symbols: &[SymbolTrainer],
+        columns: &[ColumnHistory],
         out: &mut Vec<u8>,
     ) {
         shape.key.encode(out);
@@ -122,7 +122,7 @@ impl Root {
             Numbers::encode(&lows, out);
             Numbers::encode(&highs, out);
         }
-        symbols.iter().for_each(|symbols| symbols.encode(out));
+        columns.iter().for_each(|column| column.symbols.encode(out));
     }
 
     pub(super) fn parse(page: &Bytes) -> Result<Self> {

@@ -152,7 +152,7 @@ impl FileWriter {
         self.end_block();
         self.end_group();
         let mut root = self.groups.finish();
-        Root::encode(&self.options.shape, &self.bounds, &self.block.symbols, &mut root);
+        Root::encode(&self.options.shape, &self.bounds, &self.block.columns, &mut root);
         self.sections.push(Section::Root, root);
         self.sections.push(Section::Summary, self.summary.encode());
         Some(self.sections.finish())
