@@ -4,8 +4,8 @@
 //! the files, where the same rows need a fraction of it. A passing scan also decodes only the rows
 //! that its bounds and the keys of its joins allow.
 //!
-//! Any other scan fills only a part of the cache. Fresh memory can cost more than decoding, so a
-//! scan that is never repeated should take little of it, and should not evict what others use.
+//! A scan that does not pass fills only a part of the cache. Fresh memory can cost more than
+//! decoding, so a scan that is never repeated should take little of it.
 
 use batch::scan::keys::JoinKeys;
 use batch::scan::{AccessPath, ScanPiece, ScanSpec, TableSize};
