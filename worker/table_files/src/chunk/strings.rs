@@ -195,6 +195,7 @@ impl Strings {
             // Only the varying bytes count, up to the first place where all differ from `other`.
             let mut varying = offsets.iter().peekable();
             buffer.clear();
+            buffer.reserve(self.common.len());
             for (offset, (own, other)) in self.common.iter().zip(other).enumerate() {
                 if varying.next_if(|it| usize::from(**it) == offset).is_some() {
                     buffer.push(*other);
