@@ -9,7 +9,7 @@
 //! | [`distributed`] | fragments: which operators run on workers, and how they get there |
 //! | [`exec`] | physical operators, limits on the size of batches, interruption |
 //! | [`describe`] | operators in words, for EXPLAIN |
-//! | [`memory`] | the memory budget, and spilling |
+//! | [`memory`], [`sorter`] | the memory budget, spilling, and an external sort |
 //! | [`scan`] | what a scan reads, as plain data, and the trait through which a worker serves it |
 //! | [`direct`] | expressions over few rows, whose parameters and settings come with each evaluation |
 //! | [`row_expression`], [`stored_expression`] | expressions over one row, without a plan; those that the catalog stores for indexes |
@@ -42,6 +42,7 @@ pub mod row_expression;
 pub mod row_program;
 pub mod sampled_table;
 pub mod scan;
+pub mod sorter;
 pub mod statistics;
 pub mod stored_expression;
 pub mod system;

@@ -3,16 +3,15 @@
 //!
 //! Whatever grows with the data holds a reservation in one pool (`pool`). DataFusion's operators
 //! reserve by themselves; other code uses a [`Reservation`]. What is refused either spills
-//! ([`Spool`], [`KeptRows`], [`Sorter`], [`KeySet`], [`SpillFile`], and DataFusion's sorts and
-//! aggregates) or fails with 53200. Batches on their way between operators, and the last piece of a
-//! [`SpillList`], are not reserved: they are kept small instead (`batch_limits`).
+//! ([`Spool`], [`KeptRows`], [`crate::sorter`], [`KeySet`], [`SpillFile`], and DataFusion's sorts
+//! and aggregates) or fails with 53200. Batches on their way between operators, and the last piece
+//! of a [`SpillList`], are not reserved: they are kept small instead (`batch_limits`).
 
 pub mod batch_sizes;
 mod graphs;
 mod hash_runs;
 mod kept_rows;
 mod pool;
-mod sorter;
 mod spill;
 mod spill_list;
 
@@ -38,7 +37,6 @@ pub use hash_runs::{HashRuns, KeySet};
 pub use kept_rows::KeptRows;
 use pool::StatementPool;
 pub(crate) use pool::watching_growth;
-pub use sorter::{Sorted, Sorter};
 pub(crate) use spill::Spools;
 pub use spill::{Extent, SpillFile, Spool};
 pub use spill_list::{SpillList, Spillable};

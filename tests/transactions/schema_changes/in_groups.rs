@@ -225,6 +225,26 @@ fn a_foreign_key_finds_a_row_that_is_newer_than_the_builders_snapshot_on_one_pro
 }
 
 #[test]
+fn a_referenced_row_that_was_deleted_since_the_snapshot_is_no_conflict_on_one_process() {
+    let outcomes = |address: &Address| {
+        let [mut reader, mut writer] = [(); 2].map(|()| Client::connect(address).unwrap());
+        let keys = "ALTER TABLE t ADD UNIQUE (k); CREATE TABLE c (k int REFERENCES t (k))";
+        [("", keys), (keys, "INSERT INTO t VALUES (3, 3)")].map(|(before, after)| {
+            run(&mut writer, "CREATE TABLE t (id int PRIMARY KEY, k int)");
+            run(&mut writer, &format!("INSERT INTO t VALUES (3, 3); {before}"));
+            run(&mut reader, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT count(*) FROM pg_am");
+            run(&mut writer, "DELETE FROM t");
+            run(&mut writer, after);
+            let inserted = outcome(&mut reader, "INSERT INTO c VALUES (3)");
+            run(&mut reader, "ROLLBACK; DROP TABLE c, t");
+            inserted.err().unwrap_or_default()
+        })
+    };
+    assert_eq!(outcomes(Postgres::start().address()), ["40001", "40001"]);
+    on_one_process(|addresses| assert_eq!(outcomes(&addresses[0]), ["23503", ""]));
+}
+
+#[test]
 fn composite_values_outlive_the_types_of_their_template_on_one_process() {
     let directory = directory();
     let open = |server: &Partita, database: &str| {

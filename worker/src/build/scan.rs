@@ -4,7 +4,8 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
-use batch::memory::{Sorter, batch_bytes};
+use batch::memory::batch_bytes;
+use batch::sorter::Sorter;
 use bytes::Bytes;
 use common::ids::{Oid, RelationId, Timestamp, TransactionId};
 use futures::future::try_join_all;

@@ -11,7 +11,7 @@
 //! The byte's lowest bit says whether the entry is unique. If the value has only the table's key,
 //! and that is the end of the entry's key, the other bits are the length of that end.
 
-use batch::memory::{Sorted, Sorter};
+use batch::sorter::{Sorted, Sorter};
 use bytes::{Buf, BufMut, Bytes};
 use common::ids::{PartitionId, Timestamp};
 use common::row::{bytea_of_row, encode_bytea_row};

@@ -3,8 +3,9 @@
 //! A page is checked, expanded and parsed once, when it enters. The pages of a file that has been
 //! closed are no longer used, and so give way to others.
 //!
-//! A full cache admits the block of a read by key only at its second miss. The first then reads into
-//! a buffer that the processor has cached, and evicts nothing, which saves a third of its time.
+//! A full cache admits the block of a read by key only at its second miss. The first then reads
+//! into a buffer that the processor has cached, and evicts nothing, which saves a third of its
+//! time.
 
 use std::any::Any;
 use std::sync::Arc;

@@ -15,7 +15,8 @@ use std::vec::IntoIter;
 
 use arrow::array::{BooleanArray, RecordBatch};
 use arrow::compute::filter_record_batch;
-use batch::memory::{Reservation, Sorted, Sorter, Spool, batch_bytes};
+use batch::memory::{Reservation, Spool, batch_bytes};
+use batch::sorter::{Sorted, Sorter};
 use bytes::{Buf, Bytes};
 use common::datum::Datum;
 use common::error::Report;

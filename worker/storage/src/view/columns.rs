@@ -13,8 +13,8 @@
 //!
 //! A scan whose columns would not stay in the cache is [passing](Progress::passing). It uses the
 //! blocks that are there, and keeps none of those that it makes. So these need only the rows that
-//! its [sieve](super::sieve) lets through. Another large scan may be [limited](Progress::keep_at_most)
-//! in how many blocks it keeps.
+//! its [sieve](super::sieve) lets through. Another large scan may be
+//! [limited](Progress::keep_at_most) in how many blocks it keeps.
 //!
 //! Keys take more time and memory than most columns. A block gets them only when a scan needs a
 //! part of it, or has rows of memtables to merge into it.

@@ -2,7 +2,8 @@
 //! `cargo bench -p table_files -- [EVENTS [uuid]]`. With `uuid`, that is the key of a hash table.
 //!
 //! Only the files are measured: there is no log and no memtable, and the operating system has them
-//! in its cache. Times are those of the thread on a processor, so they leave out waits for the disk.
+//! in its cache. Times are those of the thread on a processor, so they leave out waits for the
+//! disk.
 
 #![allow(
     clippy::unwrap_used,

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use batch::memory::{Sorted, Sorter, SpillList};
+use batch::memory::SpillList;
+use batch::sorter::{Sorted, Sorter};
 use bytes::{Buf, Bytes};
 use common::error::Report;
 use rpc::worker_api::{LockMode, LockedRow};

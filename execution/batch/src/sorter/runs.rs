@@ -1,4 +1,5 @@
-//! Sorted runs as lists of blocks, which lie in memory while the budget has room, or else in a file.
+//! Sorted runs as lists of blocks, which lie in memory while the budget has room, or else in a
+//! file.
 
 use std::collections::VecDeque;
 

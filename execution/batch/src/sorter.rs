@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use self::merge::Merge;
 use self::record::{INLINE_VALUE_BYTES_MAX, Record, head};
 use self::runs::{BLOCK_BYTES, RunWriter, Store};
-use super::{Reservation, batch_bytes};
+use crate::memory::{Reservation, batch_bytes};
 
 /// The buffer has the size of so many batches, and so have the blocks of a merge together.
 const RUN_BATCHES: usize = 4;
