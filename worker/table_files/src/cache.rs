@@ -4,8 +4,7 @@
 //! closed are no longer used, and so give way to others.
 //!
 //! A full cache admits the block of a read by key only at its second miss. The first then reads
-//! into a buffer that the processor has cached, and evicts nothing, which saves a third of its
-//! time.
+//! into a buffer that the processor has cached, and evicts nothing.
 
 use std::any::Any;
 use std::sync::Arc;

@@ -61,8 +61,8 @@ impl Sections {
         self.bytes.iter().map(Vec::len).sum()
     }
 
-    /// Appends a page. It is compressed only if that saves a quarter: a read by key must then
-    /// expand the whole page, which takes longer than all else that it does.
+    /// Appends a page. It is compressed only if that saves a quarter, because a read by key must
+    /// then expand the whole page.
     pub(super) fn push(&mut self, section: Section, mut contents: Vec<u8>) {
         if let Some(tamper) = &mut self.tamper {
             tamper(&mut contents);
