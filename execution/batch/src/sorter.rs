@@ -62,7 +62,8 @@ impl Sorter {
         Self::of(self.purpose, Arc::clone(&self.store))
     }
 
-    /// Adds a record. Its key and its value are each given in pieces.
+    /// Adds a record. Its key and its value are each given in pieces. A key of 256 KiB or more is
+    /// an internal error; stored keys are far shorter.
     #[inline]
     pub fn push(&mut self, key: &[&[u8]], value: &[&[u8]]) -> Result<(), Report> {
         let start = self.buffer.len();

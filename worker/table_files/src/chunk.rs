@@ -53,6 +53,7 @@ pub(crate) fn union(one: Bounds, other: Bounds) -> Bounds {
 
 /// After a block whose strings have repeated too little, so many others get no dictionary.
 const BLOCKS_WITHOUT_DICTIONARY: u8 = 7;
+/// A block with fewer strings does not show whether they repeat.
 const TELLING_ROWS_MIN: usize = 64;
 
 /// What a writer has learned from the earlier blocks of a column.
@@ -118,7 +119,6 @@ impl<'a> ChunkBuilder<'a> {
             let left = history.blocks_without_dictionary.checked_sub(1);
             let symbols = Some(&mut history.symbols);
             let has_dictionary = Strings::encode((&self.values, left.is_none()), symbols, out);
-            // A short block, such as the first, shows too little.
             let is_useless = !has_dictionary && self.values.len() >= TELLING_ROWS_MIN;
             history.blocks_without_dictionary =
                 left.unwrap_or(if is_useless { BLOCKS_WITHOUT_DICTIONARY } else { 0 });

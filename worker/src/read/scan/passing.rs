@@ -20,7 +20,7 @@ const SHARE_MAX: f64 = 2.0;
 /// The same for one that may leave out rows. If it is repeated, its columns only have to fit.
 const SIEVED_SHARE_MAX: f64 = 0.25;
 const REPEATED_SHARE_MAX: f64 = 1.0;
-/// One scan adds at most this share of the cache.
+/// One scan adds about this share of the cache, but each of its pieces at least one block.
 const KEPT_SHARE_MAX: f64 = 0.125;
 /// So many streams are remembered, in order to notice that one is repeated.
 const REMEMBERED_MAX: usize = 256;
