@@ -73,11 +73,14 @@ async fn an_index_over_rows_that_are_there_is_built_and_follows() {
     let at = cluster.now().await;
     fresh(&cluster, &index, at, 2).await;
     assert_eq!(check(&cluster, &table, &index, at).await, 200);
-    // Each worker reports the partitions that it has.
-    let mut lags = cluster.worker(1).index_lag().await.unwrap();
-    lags.extend(cluster.worker(2).index_lag().await.unwrap());
-    assert_eq!(lags.len(), 2, "two sources: {lags:?}");
-    assert!(lags.iter().all(|lag| lag.watermark >= at && lag.lag_ms < 60_000));
+    // Each worker reports the partitions that it has. A source notes a watermark only when the
+    // owners of the entries have answered, so a reader may see it first.
+    for number in 1..=2 {
+        let lags = async || cluster.worker(number).index_lag().await.unwrap();
+        until(async || lags().await.iter().any(|lag| lag.watermark >= at)).await;
+        let lags = lags().await;
+        assert!(matches!(&lags[..], [lag] if lag.lag_ms < 60_000), "{lags:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
