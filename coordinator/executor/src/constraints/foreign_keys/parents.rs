@@ -201,11 +201,11 @@ async fn within_snapshot(
         return Ok(());
     }
     let asked: Vec<&ParentKey> = doubtful.iter().map(|at| &wanted[*at]).collect();
-    let seen = lookup.seen(session, &asked, (ReadAt::Snapshot(snapshot), snapshot)).await?;
-    for (at, mut seen) in doubtful.into_iter().zip(seen) {
-        if rows[at].is_some() {
-            seen = lookup.confirm(session, (&wanted[at], seen), snapshot).await?;
-        }
+    let mut seen = lookup.seen(session, &asked, (ReadAt::Snapshot(snapshot), snapshot)).await?;
+    let locked = doubtful.iter().zip(&mut seen).filter(|(at, _)| rows[**at].is_some());
+    let locked = locked.map(|(at, seen)| (&wanted[*at], seen)).collect();
+    lookup.confirm(session, locked, snapshot).await?;
+    for (at, seen) in doubtful.into_iter().zip(seen) {
         match (&rows[at], seen) {
             (None, Some(_)) => return Err(concurrent_change(false)),
             (Some(now), Some(seen)) if !lookup.target.has_same_keys(&now.row, &seen.row)? => {
@@ -379,25 +379,33 @@ impl<'a> Lookup<'a> {
             .collect()
     }
 
-    /// The row that has the wanted values in a snapshot, given the one that an entry has led to.
-    /// An index that was built after the snapshot knows only the versions that its build found, so
-    /// that row may have had other values, or the locked row may have had these without an entry.
+    /// Corrects the rows that entries have led to in a snapshot. An index that was built after the
+    /// snapshot knows only the versions that its build found, so such a row may have had other
+    /// values than the wanted ones, or the locked row may have had these without an entry.
     async fn confirm(
         &self,
         session: &SessionState,
-        (wanted, mut seen): (&ParentKey, Option<FoundRow>),
+        mut found: Vec<(&ParentKey, &mut Option<FoundRow>)>,
         snapshot: Timestamp,
-    ) -> Result<Option<FoundRow>, Report> {
-        let Some(index) = &self.index else { return Ok(seen) };
-        if seen.is_none() {
-            seen = self.seen(session, &[wanted], (ReadAt::Newest, snapshot)).await?.pop().flatten();
+    ) -> Result<(), Report> {
+        let Some(index) = &self.index else { return Ok(()) };
+        let missing: Vec<&ParentKey> =
+            found.iter().filter(|(_, seen)| seen.is_none()).map(|(wanted, _)| *wanted).collect();
+        let rows = self.seen(session, &missing, (ReadAt::Newest, snapshot)).await?;
+        for ((_, seen), row) in found.iter_mut().filter(|(_, seen)| seen.is_none()).zip(rows) {
+            **seen = row;
         }
-        let Some(seen) = seen else { return Ok(None) };
-        let stored = self.target.decode(&seen.row)?;
-        let values: Vec<Datum> =
-            index.columns.iter().map(|column| stored[position(column.attnum)].clone()).collect();
-        let key = batch::stored_expression::entry_key(&self.target.table, index, &values)?;
-        Ok((key == self.entry_key(index, &wanted.values)?).then_some(seen))
+        for (wanted, seen) in found {
+            let Some(row) = seen.as_ref() else { continue };
+            let stored = self.target.decode(&row.row)?;
+            let values: Vec<Datum> =
+                index.columns.iter().map(|it| stored[position(it.attnum)].clone()).collect();
+            let key = batch::stored_expression::entry_key(&self.target.table, index, &values)?;
+            if key != self.entry_key(index, &wanted.values)? {
+                *seen = None;
+            }
+        }
+        Ok(())
     }
 
     /// The rows as a snapshot has them, with the transaction's own changes. Their entries are read
