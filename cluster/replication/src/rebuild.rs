@@ -62,21 +62,22 @@ impl Fetched {
             let ask = async |message| -> Result<Option<Bytes>, Report> {
                 links.send(ANY_REPLICA.0, &source, &message, WRITE_WAIT).await
             };
+            let fetch = |number| Message::Fetch { transfer, number, needed };
+            // A node of an earlier release refuses to resume.
+            let mut chunk = if !held.is_empty()
+                && let Ok(first) = ask(Message::Resume { transfer, needed, held }).await
+            {
+                first
+            } else {
+                ask(fetch(0)).await?
+            };
             for number in 0.. {
-                let began = Instant::now();
-                // A node of an earlier release refuses to resume.
-                let chunk = if number == 0
-                    && !held.is_empty()
-                    && let Ok(first) =
-                        ask(Message::Resume { transfer, needed, held: held.clone() }).await
-                {
-                    first
-                } else {
-                    ask(Message::Fetch { transfer, number, needed }).await?
-                };
                 let Some(bytes) = chunk else { break };
-                incoming =
-                    Some(Incoming::add(incoming, store, damaged, transfer, number, bytes).await?);
+                let began = Instant::now();
+                // A failed request must not leave a write running, so both are awaited.
+                let add = Incoming::add(incoming, store, damaged, transfer, number, bytes);
+                let (added, next) = futures::future::join(add, ask(fetch(number + 1))).await;
+                (incoming, chunk) = (Some(added?), next?);
                 pace(began).await;
             }
             Incoming::finish(incoming, transfer).await

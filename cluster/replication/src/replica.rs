@@ -84,8 +84,9 @@ pub struct Replica {
     resigned: Mutex<Option<LeaderId>>,
     /// It does not want to lead any more.
     is_leaving: AtomicBool,
-    /// Held by whoever writes the directory of the next generation.
-    incoming: Arc<tokio::sync::Mutex<Option<Incoming>>>,
+    /// Held by whoever writes the directory of the next generation. An error is that of the latest
+    /// chunk, whose sender has not heard of it yet.
+    incoming: Arc<tokio::sync::Mutex<Option<Result<Incoming, Report>>>>,
     /// When it last got a part of a snapshot, unless nothing can be left of that.
     received: Mutex<Option<Instant>>,
     outgoing: tokio::sync::Mutex<Option<Outgoing>>,

@@ -3,8 +3,9 @@
 //!
 //! The snapshot is taken when it is sent, so it may be newer than Raft has asked for; the entries
 //! that the receiver then gets twice are ignored. A process sends one snapshot at a time for
-//! every four cores, and makes a [pause](pace) after each chunk. An attempt that follows an
-//! interrupted one leaves out the table files that have arrived.
+//! every four cores. One chunk is read, one sent and one written at a time, and both sides make a
+//! [pause](pace) after each. An attempt that follows an interrupted one leaves out the table files
+//! that have arrived.
 //!
 //! Raft goes on from the snapshot that it has asked for, whichever is sent. The entries after that
 //! one may be purged during the wait for the turn. So an attempt that finds it outdated fails, and

@@ -92,6 +92,10 @@ impl DiskFile for Watched<dyn DiskFile> {
         self.inner.stop_reading_ahead();
     }
 
+    fn write_behind(&self) {
+        self.inner.write_behind();
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.writing(|file| file.write_at(bytes, offset))
     }

@@ -45,6 +45,8 @@ pub trait DiskFile: Send + Sync + Debug {
     }
     /// From now on only [`Self::read_onward`] reads ahead.
     fn stop_reading_ahead(&self) {}
+    /// Starts to write the changed pages to the disk, and drops the others from the system's cache.
+    fn write_behind(&self) {}
     /// Writes all bytes.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Makes every write so far durable, with the length.
@@ -181,6 +183,11 @@ impl DiskFile for File {
     #[cfg(target_os = "linux")]
     fn stop_reading_ahead(&self) {
         _ = rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::Random);
+    }
+
+    #[cfg(target_os = "linux")]
+    fn write_behind(&self) {
+        _ = rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::DontNeed);
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

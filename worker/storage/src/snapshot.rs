@@ -31,6 +31,8 @@ use crate::codec::{Reader, put_bytes, put_u64};
 
 /// A chunk ends once it has this size.
 const CHUNK_BYTES: usize = 2 << 20;
+/// Room for a pair's lengths and for the checksum, which would otherwise move a full chunk.
+const SPARE_BYTES: usize = 32;
 
 /// What the pairs of a chunk are. Chunks come in this order, those of one shard together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,6 +71,7 @@ impl Chunk {
     }
 
     fn push(&mut self, key: &[u8], value: &[u8]) {
+        self.0.reserve(key.len() + value.len() + SPARE_BYTES);
         put_bytes(&mut self.0, key);
         put_bytes(&mut self.0, value);
     }

@@ -155,9 +155,10 @@ impl File {
         &self.summary
     }
 
-    /// Some of its bytes as they are stored, unchecked.
+    /// Some of its bytes as they are stored, unchecked, for a reader that goes on to the next ones.
     pub fn stored(&self, range: Range<u64>) -> Result<Bytes> {
-        Ok(self.source.read(range)?)
+        let ahead = self.bytes().saturating_sub(range.end).min(range.end - range.start);
+        Ok(self.source.read_onward(range, ahead)?)
     }
 
     /// The same file under another id, in pieces that are to be stored one after the other. It
@@ -281,13 +282,14 @@ impl File {
             _ => Admission::AtOnce,
         };
         self.cache.get((self.number, offset), admission, || {
-            let page = self.pages(section, page.clone(), access)?.unseal(&self.footer, page)?;
+            let stored = self.pages(section, page.clone(), access)?.bytes;
+            let page = self.footer.unseal(section, page.start, stored)?;
             parse(&page).map(|(extra, parsed)| (parsed, page.len() + extra))
         })
     }
 
     fn page(&self, section: Section, page: Range<u64>) -> Result<Bytes> {
-        self.pages(section, page.clone(), Access::Once)?.unseal(&self.footer, page)
+        self.footer.unseal(section, page.start, self.pages(section, page, Access::Once)?.bytes)
     }
 
     /// Reads neighbouring pages at once.

@@ -13,7 +13,7 @@ use crate::clock::Instant;
 use crate::machine::Data;
 use crate::network::Message;
 use crate::raft::{SnapshotMeta, Vote, pack};
-use crate::snapshots::Incoming;
+use crate::snapshots::{Incoming, pace};
 use crate::store::Stored;
 
 /// How long the files of an interrupted snapshot wait for the next attempt.
@@ -21,7 +21,7 @@ const IMPORT_KEPT: Duration = Duration::from_secs(10 * 60);
 
 impl Replica {
     pub(super) async fn receive(self: Arc<Self>, message: Message) -> Result<Bytes, Report> {
-        let mut incoming = self.incoming.lock().await;
+        let mut incoming = Arc::clone(&self.incoming).lock_owned().await;
         *self.received.lock() = Some(Instant::now());
         match message {
             _ if self.stop.is_cancelled() => Err(RpcError::Stopping.into()),
@@ -29,21 +29,22 @@ impl Replica {
                 Ok(pack(&Incoming::held(&self.machine.store, self.stored()).await?))
             }
             Message::Chunk { transfer, number, bytes } => {
-                *incoming = Some(
-                    Incoming::add(
-                        incoming.take(),
-                        &self.machine.store,
-                        self.stored(),
-                        transfer,
-                        number,
-                        bytes,
-                    )
-                    .await?,
-                );
+                // The answer does not wait for the disk, so the next chunk travels while this one
+                // is written. The transfer's next message waits for the lock, and gets any error.
+                let known = incoming.take().filter(|_| number > 0).transpose()?;
+                common::tasks::spawn("snapshot", async move {
+                    let (began, store) = (tokio::time::Instant::now(), &self.machine.store);
+                    let added = Incoming::add(known, store, self.stored(), transfer, number, bytes);
+                    *incoming = Some(added.await.inspect_err(|error| {
+                        tracing::warn!(replica = %self.key, %error, "a snapshot was not stored");
+                    }));
+                    pace(began).await;
+                });
                 Ok(pack(&()))
             }
             Message::Install { transfer, vote, meta } => {
-                self.install(Incoming::finish(incoming.take(), transfer).await?, vote, meta).await
+                let received = Incoming::finish(incoming.take().transpose()?, transfer).await?;
+                self.install(received, vote, meta).await
             }
             _ => Err(Report::internal("no part of a snapshot")),
         }

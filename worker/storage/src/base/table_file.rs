@@ -3,7 +3,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 
@@ -232,7 +232,8 @@ impl TableFiles {
     }
 }
 
-/// A table file of a snapshot. Its pieces go to the disk as they come, unless it is small.
+/// A table file of a snapshot. Its pieces go to the disk as they come, unless it is small. They do
+/// not stay in the system's cache, where they would displace what the other groups read.
 #[derive(Default)]
 pub(super) struct Arriving {
     unwritten: Vec<u8>,
@@ -253,17 +254,30 @@ impl Arriving {
         }
         let path = tables.path(id);
         let create = || tables.files.disk.create(&path).map_err(StorageError::io("create", &path));
-        let handle = self.handle.take().map_or_else(create, Ok)?;
+        // The syncs of commits would wait behind that of a whole file. Each piece is synced when
+        // the next comes, so the disk works while that one travels.
+        let handle = self.take_synced(&path)?.map_or_else(create, Ok)?;
         for bytes in [&std::mem::take(&mut self.unwritten), piece] {
             handle.write_at(bytes, self.written).map_err(StorageError::io("write", &path))?;
             self.written += bytes.len() as u64;
         }
-        // The syncs of commits would wait behind that of a whole file.
-        self.handle.insert(handle).sync_data().map_err(StorageError::io("sync", &path))
+        self.handle.insert(handle).write_behind();
+        Ok(())
     }
 
-    pub(super) fn finish(self, tables: &TableFiles, id: FileId) -> Result<NewFile, StorageError> {
-        match self.handle {
+    fn take_synced(&mut self, path: &Path) -> Result<Option<Arc<dyn DiskFile>>, StorageError> {
+        let Some(handle) = self.handle.take() else { return Ok(None) };
+        handle.sync_data().map_err(StorageError::io("sync", path))?;
+        handle.write_behind();
+        Ok(Some(handle))
+    }
+
+    pub(super) fn finish(
+        mut self,
+        tables: &TableFiles,
+        id: FileId,
+    ) -> Result<NewFile, StorageError> {
+        match self.take_synced(&tables.path(id))? {
             Some(_) => tables.adopt(id, self.written),
             None => tables.store(id, vec![self.unwritten]),
         }

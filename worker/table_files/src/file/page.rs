@@ -201,10 +201,13 @@ impl Footer {
     }
 
     /// The contents of the page that is stored at an offset of a section.
-    pub(super) fn unseal(&self, section: Section, offset: u64, stored: Bytes) -> Result<Bytes> {
+    pub(super) fn unseal(&self, section: Section, offset: u64, mut stored: Bytes) -> Result<Bytes> {
         let damage = FileError::Checksum { file: self.id, offset: self.start(section) + offset };
         match checked(self.id, section as u8, offset, &stored).ok_or(damage)?.split_last() {
-            Some((&STORED, contents)) => Ok(stored.slice_ref(contents)),
+            Some((&STORED, contents)) => {
+                stored.truncate(contents.len());
+                Ok(stored)
+            }
             Some((&LZ4, compressed)) => {
                 let compressed = stored.slice_ref(compressed);
                 let mut input = Input::new(&compressed);
