@@ -157,12 +157,11 @@ enum Values {
 
 impl Column {
     pub(crate) fn parse(
-        chunk: &Bytes,
+        input: &mut Input<'_>,
         rows: usize,
         width: Width,
         symbols: Option<&Arc<SymbolTable>>,
     ) -> Result<Self> {
-        let input = &mut Input::new(chunk);
         let present = match input.byte()? {
             ALL_ROWS => None,
             NO_ROWS => return Ok(Self { width, present: None, values: Values::None }),

@@ -32,11 +32,18 @@ pub(crate) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 pub(crate) struct Input<'a> {
     page: &'a Bytes,
     rest: &'a [u8],
+    /// Where `rest` ends in the page.
+    end: usize,
 }
 
 impl<'a> Input<'a> {
     pub(crate) fn new(page: &'a Bytes) -> Self {
-        Self { page, rest: page }
+        Self { page, rest: page, end: page.len() }
+    }
+
+    /// Reads only a part of the page; `None` if the page lacks it.
+    pub(crate) fn within(page: &'a Bytes, part: Range<usize>) -> Option<Self> {
+        Some(Self { page, end: part.end, rest: page.get(part)? })
     }
 
     pub(crate) fn byte(&mut self) -> Result<u8> {
@@ -72,7 +79,7 @@ impl<'a> Input<'a> {
 
     /// Passes some bytes, and returns where they are in the page.
     pub(crate) fn skip(&mut self, len: usize) -> Result<Range<usize>> {
-        let start = self.page.len() - self.rest.len();
+        let start = self.end - self.rest.len();
         self.rest.split_off(..len).ok_or(FileError::Malformed("a page ends early"))?;
         Ok(start..start + len)
     }

@@ -9,6 +9,7 @@ use super::page::Section;
 use super::{File, Pages};
 use crate::block::{Block, ChunkPlace};
 use crate::chunk::Column;
+use crate::codec::Input;
 use crate::error::{FileError, Result};
 use crate::rows::Width;
 use crate::version::Position;
@@ -145,17 +146,15 @@ impl Blocks {
 
     /// A column of the block. The one after the file's last has the tails.
     pub(super) fn column(&mut self, column: usize) -> Result<Column> {
-        let chunk = match &self.block.chunks[column] {
-            ChunkPlace::Narrow(range) => &self.block.page.slice(range.clone()),
-            ChunkPlace::Wide(range) => {
-                let page = match &mut self.wide {
-                    Some(page) => page,
-                    none => none.insert(self.group.wide_page(self.number)?),
-                };
-                let chunk = page.get(range.clone());
-                &page.slice_ref(chunk.ok_or(FileError::Malformed("a chunk leaves its page"))?)
+        let (page, range) = match (&self.block.chunks[column], &mut self.wide) {
+            (ChunkPlace::Narrow(range), _) => (&self.block.page, range),
+            (ChunkPlace::Wide(range), Some(page)) => (&*page, range),
+            (ChunkPlace::Wide(range), none) => {
+                (&*none.insert(self.group.wide_page(self.number)?), range)
             }
         };
+        let chunk = Input::within(page, range.clone());
+        let chunk = &mut chunk.ok_or(FileError::Malformed("a chunk leaves its page"))?;
         let width = self.root.widths.get(column).copied().unwrap_or(Width::Varying);
         Column::parse(chunk, self.block.positions.count, width, self.root.symbols[column].as_ref())
     }
