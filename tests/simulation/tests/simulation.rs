@@ -48,6 +48,8 @@ fn a_commit_whose_client_goes_away_has_one_outcome() {
 fn partitions_move_among_the_faults() {
     passes("--seeds 1000 --seconds 8 --climate moves");
     passes("--seeds 1000 --seconds 12 --climate moves --cluster replicated");
+    // One memtable gets table files of one relation from two engines.
+    passes("--from 92 --seeds 1 --cluster replicated");
 }
 
 #[test]

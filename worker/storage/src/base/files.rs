@@ -1,5 +1,6 @@
 //! The directory of base files: opening, inspecting, creating and replacing them.
 
+use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -8,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use common::ids::ShardId;
 use redb::Builder;
 use table_files::{FileId, PageCache};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
+use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::header::{self, Owner};
 use super::pace::Pace;
@@ -27,6 +28,11 @@ const INSPECTION_CACHE_BYTES: usize = 1 << 20;
 const OFFLINE_FILE_BYTES: usize = 16 << 20;
 /// A table file takes at most this part of its file system, so that merges find room.
 const CAPACITY_PART: u64 = 128;
+
+thread_local! {
+    /// The next seed of file ids in this thread's simulation.
+    static SIMULATED_SEED: Cell<u64> = const { Cell::new(0) };
+}
 
 /// Where an engine's bases are, and what they keep in memory.
 #[derive(Debug)]
@@ -60,9 +66,10 @@ impl BaseFiles {
             ColumnCache::new(0, 0, &common::machine::spare_memory::SPARE),
         );
         let capacity = disk.space(data_directory).map_or(u64::MAX, |space| space.capacity);
-        // A simulation must repeat itself, and must not repeat the name of a file that is there.
+        // A simulation must repeat itself. Its ids must still differ among nodes and among their
+        // starts, because a file keeps its id on the way to another group.
         let seed = match common::simulation::is_active() {
-            true => xxh3_64(format!("{id}{:?}", Self::fingerprint(&*disk, &directory)).as_bytes()),
+            true => SIMULATED_SEED.replace(SIMULATED_SEED.get() + 1),
             false => RandomState::new().hash_one(id),
         };
         Self {
@@ -79,12 +86,6 @@ impl BaseFiles {
             file_bytes_max: usize::try_from(capacity / CAPACITY_PART).unwrap_or(usize::MAX),
             file_ids: (seed, AtomicU64::new(0)),
         }
-    }
-
-    /// The name and a hash of each file in a small directory.
-    fn fingerprint(disk: &dyn Disk, directory: &Path) -> Vec<(Option<u64>, String)> {
-        let hash = |name: &str| disk.read(&directory.join(name)).ok().map(|bytes| xxh3_64(&bytes));
-        disk.list(directory).into_iter().flatten().map(|name| (hash(&name), name)).collect()
     }
 
     /// The size at which table files end.
