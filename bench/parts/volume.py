@@ -2,12 +2,13 @@
 
 import contextlib
 import os
+import shlex
 import shutil
 import time
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from harness import cgroup, partita
+from harness import cgroup, client_output, partita
 from harness.cgroup import Entrance
 from harness.comparison import Comparison
 from harness.measure import Measure
@@ -16,7 +17,7 @@ from harness.partita import Partita
 from harness.pgbench import Load
 from harness.processes import Failure, seconds_of, wait_until
 from harness.servers import Server, await_quiet, load
-from harness.summary import percentile
+from harness.summary import Work, percentile
 from workloads import events
 
 from parts.scaling import PLANS
@@ -25,6 +26,8 @@ from parts.tpch import run_script
 ROWS = 10_000_000
 MEMORY_MB = 1024
 CLIENTS = 16
+# The indexed load has so many statements, which show whether it slows as the table grows.
+COPIES = 10
 INDEXED = "COPY with the indexes in place"
 WRITTEN = "bytes written by that COPY"
 LOADING = "COPY with only the key"
@@ -65,7 +68,7 @@ def compare(bench: Bench) -> None:
     with bench.limited_pair(megabytes) as entrances:
         servers = list(entrances)
         if bench.wants(INDEXED, WRITTEN):
-            compare_indexed_loads(bench, caption, servers, copy)
+            compare_indexed_loads(bench, caption, servers, rows)
         with bench.comparison(caption, servers, as_times=True) as comparison:
             load(servers, lambda server: server.sql(events.TABLE))
             for name, script in steps.items():
@@ -228,24 +231,47 @@ def compare_disks(bench: Bench, name: str, servers: Sequence[Server]) -> None:
         compare_megabytes(bench, "With indexes and without logs.", name, servers, sizes)
 
 
-def compare_indexed_loads(bench: Bench, caption: str, servers: Sequence[Server], copy: str) -> None:
+def compare_indexed_loads(bench: Bench, caption: str, servers: Sequence[Server], rows: int) -> None:
     """Loads a table that has its indexes, and drops it. The bytes include the work that follows."""
+    times_ms: dict[Server, list[float]] = {}
+
+    def copy(server: Server, _seconds: float = 0) -> Work:
+        times_ms[server] = client_output.psql_times_ms(server.sql(timed_copies(rows)))
+        return Work(1, sum(times_ms[server]) / 1000)
+
     load(servers, lambda server: server.sql(f"{events.TABLE}; {events.INDEXES}"))
     before = [server.written_megabytes() for server in servers]
     if bench.wants(INDEXED):
         with bench.comparison(caption, servers, as_times=True) as comparison:
-            bench.measure(
-                comparison, Measure(INDEXED, partial(run_script, copy), is_repeatable=False)
-            )
+            bench.measure(comparison, Measure(INDEXED, copy, is_repeatable=False))
+        if len(times_ms) == 2:
+            compare_copies(bench, times_ms)
         load(servers)
     else:
-        load(servers, partial(Server.sql, script=copy))
+        load(servers, copy)
     if bench.wants(WRITTEN):
         written = [
             now.written_megabytes() - then for now, then in zip(servers, before, strict=True)
         ]
         compare_megabytes(bench, "With logs.", WRITTEN, servers, written)
     load(servers, lambda server: server.sql("DROP TABLE events"))
+
+
+def timed_copies(rows: int) -> str:
+    """A script for psql that loads the events in consecutive pieces, without a pause."""
+    script = "\\timing on\n"
+    for number in range(1, COPIES + 1):
+        piece = ["split", f"--number=l/{number}/{COPIES}", str(events.data_file(rows))]
+        program = shlex.join(piece).replace("'", "''")
+        script += f"\\copy events FROM PROGRAM '{program}'\n"
+    return script
+
+
+def compare_copies(bench: Bench, times_ms: Mapping[Server, Sequence[float]]) -> None:
+    header = ["statement", *(f"{server.name} (ms)" for server in times_ms), "ratio"]
+    with bench.table("Each statement of that load.", *header) as table:
+        for number, (ours, theirs) in enumerate(zip(*times_ms.values(), strict=True), start=1):
+            table.add(f"COPY {number}", ours, theirs, theirs / ours)
 
 
 def empty_caches(server: Server, entrance: Entrance) -> None:
