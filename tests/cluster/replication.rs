@@ -13,6 +13,7 @@ mod handover_kills;
 mod hindrances;
 mod hot_spots;
 pub(crate) mod key_changes;
+mod large_moves;
 mod layouts;
 pub(crate) mod load;
 mod majority;

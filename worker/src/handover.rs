@@ -4,6 +4,7 @@
 //! State:
 //! - [`fence`]: the seals, in memory and in the log.
 //! - [`copier`]: how far the copy of a handover is. [`copies`] keeps them.
+//! - [`tasks`]: the keys that a copy still has to read.
 //! - [`batch`]: what one round of a copy sends. [`shipment`]: the table files that it is sending.
 //!
 //! Operations:
@@ -19,3 +20,4 @@ pub(crate) mod fence;
 mod shipment;
 pub(crate) mod source;
 pub(crate) mod target;
+mod tasks;

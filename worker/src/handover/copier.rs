@@ -4,7 +4,7 @@
 //! as it is. Of an open transaction only the keys are kept, and read again when it has ended.
 //! Sending a version twice changes nothing. The scan of a large span goes out as table files.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -17,32 +17,20 @@ use storage::{Attachment, Change, Engine, Frame, History, Record, ScanRange};
 
 use super::batch::{Batch, Span};
 use super::shipment::Shipment;
+use super::tasks::{Task, Tasks, size_of_key};
 use crate::error::Result;
 use crate::read::after;
 use crate::shapes::file_shape;
 
 /// Bytes of one import, but for the versions of its last key and those that waited for a file.
 pub(super) const BATCH_BYTES_MAX: usize = 4 << 20;
-/// Memory for the keys of open transactions. Beyond it, all is scanned again for what such a
-/// transaction has written.
+/// Memory for the keys of open transactions, and again for those of ended ones that wait to be
+/// read. Beyond it, all is scanned again for what such a transaction has written.
 const KEY_BYTES_MAX: usize = 8 << 20;
+/// A scan stops after so many keys, even if it has found nothing to send.
+const SCANNED_KEYS_MAX: usize = 1 << 17;
 /// A round that fills files holds up no commit, and scans so many times as much as another sends.
 const FILLING_FACTOR: usize = 4;
-
-/// Keys of a span whose versions from `since` on are to be read.
-#[derive(Debug)]
-struct Task {
-    span: usize,
-    range: KeyRange,
-    since: Timestamp,
-}
-
-impl Task {
-    /// Whether it is a scan of all versions, and not one for the writes of a transaction.
-    fn is_first(&self) -> bool {
-        self.since == Timestamp::MIN
-    }
-}
 
 /// The copy of one handover.
 #[derive(Debug)]
@@ -54,9 +42,11 @@ pub(crate) struct Copier {
     pub(crate) awaited: Option<Vec<TransactionId>>,
     /// No horizon passes this while the handover lasts. One that was announced while the handover
     /// was being recorded may be above [`Handover::began`].
-    began: Timestamp,
+    pub(crate) began: Timestamp,
+    /// Whether all transactions that were prepared by then are known to be decided.
+    pub(crate) may_scan: bool,
     spans: Vec<Span>,
-    tasks: VecDeque<Task>,
+    tasks: Tasks,
     /// That of the first scan among the tasks, or of one that has ended.
     shipment: Option<Shipment>,
     /// What each open transaction has written, by span; `None` if that is too much.
@@ -68,19 +58,22 @@ impl Copier {
     /// Everything before `position` is applied by the time that it first scans.
     pub(crate) fn new(handover: Arc<Handover>, position: LogPosition, began: Timestamp) -> Self {
         let spans: Vec<Span> = handover.parts.iter().flat_map(Span::all_of).collect();
-        let mut copier = Self {
+        let mut tasks = Tasks::default();
+        for (span, Span { range, .. }) in spans.iter().enumerate() {
+            tasks.add_scan(span, range.clone());
+        }
+        Self {
             handover,
             position,
             awaited: None,
             began,
+            may_scan: false,
             spans,
-            tasks: VecDeque::new(),
+            tasks,
             shipment: None,
             open: BTreeMap::new(),
             key_bytes: 0,
-        };
-        copier.scan_all(Timestamp::MIN);
-        copier
+        }
     }
 
     /// Whether nothing has to be copied at all.
@@ -91,14 +84,6 @@ impl Copier {
     /// Whether [`Self::read`] has something to do.
     pub(crate) fn has_tasks(&self) -> bool {
         !self.tasks.is_empty() || self.shipment.is_some()
-    }
-
-    fn scan_all(&mut self, since: Timestamp) {
-        self.tasks.extend(self.spans.iter().enumerate().map(|(span, Span { range, .. })| Task {
-            span,
-            range: range.clone(),
-            since,
-        }));
     }
 
     /// Takes the frames at its position.
@@ -141,13 +126,9 @@ impl Copier {
     /// Has the keys of a file read, whose versions the log does not show.
     fn scan_attached(&mut self, place: (ShardId, RelationId), keys: &KeyRange) {
         let spans = self.spans.iter().enumerate();
-        let spans = spans.filter(|(_, span)| (span.shard, span.relation) == place);
-        let tasks = spans.map(|(span, Span { range, .. })| Task {
-            span,
-            range: range.intersect(keys),
-            since: Timestamp::MIN,
-        });
-        self.tasks.extend(tasks.filter(|task| !task.range.is_empty()));
+        for (span, Span { range, .. }) in spans.filter(|(_, it)| (it.shard, it.relation) == place) {
+            self.tasks.add_scan(span, range.intersect(keys));
+        }
     }
 
     fn note_open(&mut self, writer: TransactionId, span: usize, key: &[u8]) {
@@ -168,13 +149,17 @@ impl Copier {
         for (id, written) in ended {
             // An id is older than all that its transaction writes.
             let since = Timestamp(id.0);
-            let Some(keys) = written else {
-                self.scan_all(since);
-                continue;
-            };
-            for (span, key) in keys {
-                self.key_bytes -= size_of_key(&key);
-                self.tasks.push_front(Task { span, range: KeyRange::point(&key), since });
+            let bytes: usize = written.iter().flatten().map(|(_, key)| size_of_key(key)).sum();
+            self.key_bytes -= bytes;
+            if let Some(keys) = written.filter(|_| self.tasks.key_bytes() + bytes <= KEY_BYTES_MAX)
+            {
+                for (span, key) in keys {
+                    self.tasks.add_key(span, &key, since);
+                }
+            } else {
+                for (span, Span { range, .. }) in self.spans.iter().enumerate() {
+                    self.tasks.add_rescan(span, range, since);
+                }
             }
         }
     }
@@ -208,23 +193,29 @@ impl Copier {
         let mut counted = 0;
         while counted < bytes_max
             && !self.is_full(batch)
-            && let Some(task) = self.tasks.pop_front()
+            && let Some(task) = self.tasks.pop()
         {
             if !task.is_first() {
-                self.read_rows(engine, task, batch, usize::MAX)?;
-                continue;
+                match self.read_rows(engine, task, batch, usize::MAX)? {
+                    true => continue,
+                    false => break,
+                }
             }
             if self.shipment.is_none() {
                 self.shipment = self.begin_shipment(engine, state, &task)?;
             }
             match &self.shipment {
-                None => counted += self.read_rows(engine, task, batch, bytes_max - counted)?,
+                None => {
+                    let (before, left) = (batch.bytes, bytes_max - counted);
+                    let is_done = self.read_rows(engine, task, batch, left)?;
+                    counted += (batch.bytes - before).max(if is_done { 0 } else { left });
+                }
                 Some(shipment) => {
                     match shipment.is_open() {
                         true => {
                             self.fill(engine, task, bytes_max.saturating_mul(FILLING_FACTOR))?
                         }
-                        false => self.tasks.push_front(task),
+                        false => self.tasks.resume(task),
                     }
                     break;
                 }
@@ -262,7 +253,9 @@ impl Copier {
     ) -> Result<bool> {
         let (shard, range) = self.scan_range(&task);
         let (mut last, mut is_full, mut noted) = (Vec::new(), Ok(false), 0);
+        let mut scanned = 0;
         let is_done = engine.view(shard).histories(range, task.since, &mut |history| {
+            scanned += 1;
             // Later writers are in the log.
             for writer in history.undecided.iter().filter(|_| task.is_first()) {
                 self.note_open(*writer, task.span, &history.key);
@@ -271,34 +264,35 @@ impl Copier {
             (*history.key).clone_into(&mut last);
             is_full = take(self, history);
             match is_full {
-                Ok(false) if noted < BATCH_BYTES_MAX => ControlFlow::Continue(()),
+                Ok(false) if noted < BATCH_BYTES_MAX && scanned < SCANNED_KEYS_MAX => {
+                    ControlFlow::Continue(())
+                }
                 _ => ControlFlow::Break(()),
             }
         })?;
         is_full?;
         if !is_done {
             let range = KeyRange { lo: after(&last), hi: task.range.hi };
-            self.tasks.push_front(Task { range, ..task });
+            self.tasks.resume(Task { range, ..task });
         }
         Ok(is_done)
     }
 
-    /// Adds about so many bytes of a task as rows. Returns the bytes that the round has used up.
+    /// Adds about so many bytes of a task as rows. Returns whether those were all.
     fn read_rows(
         &mut self,
         engine: &Engine,
         task: Task,
         batch: &mut Batch,
         bytes_max: usize,
-    ) -> Result<usize> {
+    ) -> Result<bool> {
         let (span, before) = (task.span, batch.bytes);
-        let is_done = self.scan(engine, task, |copier, History { key, committed, .. }| {
+        self.scan(engine, task, |copier, History { key, committed, .. }| {
             for (at, value) in &committed {
                 copier.add((span, &key), *at, value.as_ref(), batch)?;
             }
             Ok(batch.bytes - before >= bytes_max || copier.is_full(batch))
-        })?;
-        Ok((batch.bytes - before).max(if is_done { 0 } else { bytes_max }))
+        })
     }
 
     /// Adds about so many bytes of a task to the shipment, which ends with the task at the latest.
@@ -329,8 +323,4 @@ impl Copier {
         }
         sent
     }
-}
-
-fn size_of_key(key: &[u8]) -> usize {
-    size_of::<(usize, Bytes)>() + key.len()
 }

@@ -6,9 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use catalog::objects::rebalancing::Handover;
 use common::fail_point;
-use common::ids::{CatalogVersion, GroupId, LogPosition, PartitionId, RelationId, TransactionId};
+use common::ids::{
+    CatalogVersion, GroupId, LogPosition, PartitionId, RelationId, Timestamp, TransactionId,
+};
 use futures::future::join_all;
 use rpc::handover_api::{HandoverReply, HandoverRequest};
+use storage::TransactionState;
 use tokio::time::{sleep, timeout};
 
 use super::batch::Batch;
@@ -113,6 +116,13 @@ impl Core {
         } else {
             // A frame can be read from the log a moment before it is applied.
             self.pipeline.sync().await?;
+            copier.may_scan = copier.may_scan
+                || timeout(QUIET_WAIT, self.await_prepared(&copier.handover, copier.began))
+                    .await
+                    .is_ok();
+            if !copier.may_scan {
+                return Ok((copier, Round { scanned: 0, bytes: 0, is_complete: false }));
+            }
         }
         let core = Arc::clone(self);
         let (copier, frame, round) =
@@ -127,6 +137,21 @@ impl Core {
         telemetry::metrics::METRICS.moved_bytes.inc_by(round.bytes as u64);
         self.copies.0.lock().entry(id).and_modify(|(position, _)| *position = copier.position);
         Ok((copier, round))
+    }
+
+    /// Waits for the decisions of the transactions that may commit before the copy began. The
+    /// horizon does not protect their deletions, so a merge could remove one after the scan has
+    /// sent the row, and before the key is read again.
+    async fn await_prepared(&self, handover: &Handover, began: Timestamp) {
+        self.pipeline.settle(began).await;
+        let partitions = source_partitions(handover);
+        let is_early = |id: &TransactionId| {
+            let state = self.engine.transaction_state(*id);
+            matches!(state, TransactionState::Prepared { at, .. } if at <= began)
+        };
+        while self.users(&partitions).iter().any(is_early) {
+            sleep(QUIET_POLL).await;
+        }
     }
 
     fn gather(
@@ -178,17 +203,11 @@ impl Core {
             handover.from == self.id,
             "only the source of a handover seals its partitions",
         );
-        let partitions = handover
-            .parts
-            .iter()
-            .flat_map(|part| &part.sources)
-            .map(|source| source.partition.id)
-            .collect();
         let seal = Seal {
             handover: handover.id,
             attempt,
             relations: handover.parts.iter().map(|part| part.relation).collect(),
-            partitions,
+            partitions: source_partitions(&handover),
         };
         // Nobody is held back for a transaction that is known to be long.
         let awaited = copier.awaited.take().unwrap_or_else(|| self.users(&seal.partitions));
@@ -339,6 +358,11 @@ struct Round {
     bytes: usize,
     /// The target has all that was committed when the round began.
     is_complete: bool,
+}
+
+fn source_partitions(handover: &Handover) -> Vec<PartitionId> {
+    let sources = handover.parts.iter().flat_map(|part| &part.sources);
+    sources.map(|source| source.partition.id).collect()
 }
 
 /// Lets go of the log that a copy has read, and of the copy when its handover has ended or it holds

@@ -24,16 +24,25 @@ pub struct History {
 }
 
 impl View {
-    /// Calls `visit` for each key of the range that has versions written at or after `since`, in
-    /// the order of keys. Versions that no snapshot needs may be missing. Answers whether it has
-    /// seen all.
+    /// Calls `visit` with the versions written at or after `since` of each key of the range, in the
+    /// order of keys. Versions that no snapshot needs may be missing. Answers whether it has seen
+    /// all.
+    ///
+    /// The files of the base that have only older versions are not read. Any other key without a
+    /// recent version comes with an empty history, so that `visit` can stop a long search.
     pub fn histories(
         &self,
         range: ScanRange<'_>,
         since: Timestamp,
         visit: &mut dyn FnMut(History) -> ControlFlow<()>,
     ) -> Result<bool, StorageError> {
-        self.visit_histories(range, since, None, visit)
+        if since == Timestamp::MIN {
+            return self.visit_histories(range, since, None, visit);
+        }
+        let runs = self.layers.base.as_ref().and_then(|base| base.runs(range.relation));
+        let runs = runs.map(|it| it.only(range.keys(), |it| it.file.summary().newest >= since));
+        let needs = Needs { runs: runs.as_ref(), columns: None };
+        self.visit_histories(range, since, Some(&needs), visit)
     }
 
     /// As [`Self::histories`] of all times, for a reader that needs only what is committed or
@@ -65,13 +74,13 @@ impl View {
                 return Ok(false);
             }
             merge.find(Timestamp::MAX, |version| {
-                if version.written < since {
-                    return Some(());
-                }
                 let history = open.get_or_insert_with(|| History {
                     key: Bytes::copy_from_slice(version.key),
                     ..History::default()
                 });
+                if version.written < since {
+                    return Some(());
+                }
                 self.add_version(
                     history,
                     version.written,

@@ -80,7 +80,8 @@ fn recent_changes_are_read_without_the_files_that_have_none() {
         ControlFlow::Continue(())
     };
     assert!(engine.view(SHARD).changed_histories(ALL, Timestamp(3), &mut visit).unwrap());
-    assert_eq!(keys, [5_000, 20_000].map(|key| row(key, None).key));
+    assert!(engine.view(SHARD).histories(ALL, Timestamp(2), &mut visit).unwrap());
+    assert_eq!(keys, [5_000, 20_000, 5_000, 20_000].map(|key| row(key, None).key));
 }
 
 /// How many intents a reader meets depends on the layers, of which two have the same ones during a

@@ -1,0 +1,103 @@
+//! Moves beside transactions that write more keys than a move remembers.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use tests::client::Client;
+use tests::nodes::client_port;
+use tests::partita::{Cluster, Partita};
+use tests::process::PROCESS_LIMIT;
+use tests::wait;
+
+use super::{await_rows, directory, run};
+use crate::operations::monitoring::metric;
+
+const LOADS: u32 = 4;
+/// The keys of one load take 9 MB.
+const ROWS_EACH: u32 = 9_000;
+/// A row has its key of 1 KB twice. Its index entry travels in a compressed file.
+const ROW_BYTES: Range<f64> = 2000.0..4000.0;
+/// These rows hardly compress, so at a low rate they keep the move busy.
+const FIRST_ROWS: &str = "INSERT INTO t SELECT string_agg(md5(i || ' ' || part), ''), -i FROM \
+                          generate_series(1, 3000) i, generate_series(1, 32) part GROUP BY i";
+
+/// Creates a table of one partition, and sets a rate at which its move takes minutes.
+fn create_slow_table(client: &mut Client) {
+    run(client, "CREATE TABLE t (id text PRIMARY KEY, n int) WITH (partitions = 1)");
+    run(client, "CREATE INDEX by_n ON t (n)");
+    run(client, FIRST_ROWS);
+    run(client, "ALTER SYSTEM SET partita.rebalance_rate = '32kB'");
+}
+
+fn move_to(worker: u32, table: &str) -> String {
+    format!(
+        "SELECT partita.move_partition(partition_id, {worker}) FROM partita.partitions WHERE \
+         relation = '{table}'::regclass AND worker <> {worker}"
+    )
+}
+
+fn finish(client: &mut Client, plan: &str) {
+    run(client, "ALTER SYSTEM SET partita.rebalance_rate = 0");
+    run(client, &format!("SELECT partita.wait_plan({plan})"));
+    assert_eq!(run(client, "SELECT count(*) FROM partita.verify_index('by_n')"), "0");
+}
+
+#[test]
+fn a_move_sends_the_rows_of_consecutive_loads_once() {
+    let (folder, port) = (directory(), client_port());
+    let arguments = ["--workers", "2", "--http", &port.to_string()];
+    let partita = Partita::start_with(folder.path(), &arguments, &[]).unwrap();
+    let mut client = Client::connect(partita.address()).unwrap();
+    create_slow_table(&mut client);
+    let moving = "SELECT partita.move_partition(partition_id, 3 - worker) FROM partita.partitions";
+    let plan = run(&mut client, moving);
+
+    for load in 0..LOADS {
+        let numbers = format!("generate_series({load}, {}, {LOADS})", LOADS * ROWS_EACH - 1);
+        let changes = format!(
+            "INSERT INTO t SELECT repeat(md5(i::text), 32), i FROM {numbers} i; DELETE FROM t \
+             WHERE n < 0 AND n % 10 = -{load}"
+        );
+        run(&mut client, &changes);
+        run(&mut client, "CHECKPOINT");
+    }
+    let contents = "SELECT count(*), sum(n), sum(hashtext(id)) FROM t";
+    let before = run(&mut client, contents);
+    finish(&mut client, &plan);
+
+    assert_eq!(run(&mut client, contents), before);
+    let each = metric(port, "partita_moved_bytes_total") / f64::from(LOADS * ROWS_EACH);
+    assert!(ROW_BYTES.contains(&each), "{each} bytes for each row");
+}
+
+#[test]
+fn rows_stay_deleted_if_that_is_decided_during_their_move() {
+    let folder = directory();
+    let mut cluster = Cluster::start(folder.path(), 3).unwrap();
+    let [mut client, mut deleter] = [(); 2].map(|()| Client::connect(cluster.address()).unwrap());
+    run(&mut client, "ALTER SYSTEM SET partita.rebalance = manual");
+    create_slow_table(&mut client);
+    let rows = format!("SELECT repeat(md5(i::text), 32), i FROM generate_series(1, {ROWS_EACH}) i");
+    run(&mut client, &format!("INSERT INTO t {rows}"));
+    run(&mut client, "CREATE TABLE other (id int PRIMARY KEY) WITH (partitions = 1)");
+    let placing = format!("SELECT partita.wait_plan(({}))", move_to(3, "other"));
+    run(&mut client, &placing);
+
+    // The third worker dies once it has prepared, which leaves the first in doubt.
+    cluster.restart_worker_with(2, &[("PARTITA_FAIL_POINT", "worker.voted")]).unwrap();
+    await_rows(&mut client, "SELECT count(*) FROM other", "0");
+    run(&mut deleter, "BEGIN; DELETE FROM t WHERE n > 0; INSERT INTO other VALUES (1)");
+    let commit = std::thread::spawn(move || drop(deleter.execute("COMMIT")));
+    assert_eq!(cluster.workers[2].process.wait(PROCESS_LIMIT), None);
+    wait::pass(Duration::from_secs(1));
+    let plan = run(&mut client, &move_to(2, "t"));
+    wait::pass(Duration::from_secs(3));
+
+    cluster.restart_worker(2).unwrap();
+    commit.join().unwrap();
+    await_rows(&mut client, "SELECT count(*) FROM other", "1");
+    // This removes the deletions, which are older than the move, from the source.
+    run(&mut client, "VACUUM FULL t");
+    finish(&mut client, &plan);
+    assert_eq!(run(&mut client, "SELECT count(*) FROM t WHERE n + 0 > 0"), "0");
+}
