@@ -234,9 +234,12 @@ def compare_disks(bench: Bench, name: str, servers: Sequence[Server]) -> None:
 def compare_indexed_loads(bench: Bench, caption: str, servers: Sequence[Server], rows: int) -> None:
     """Loads a table that has its indexes, and drops it. The bytes include the work that follows."""
     times_ms: dict[Server, list[float]] = {}
+    split_seconds: dict[Server, float] = {}
 
     def copy(server: Server, _seconds: float = 0) -> Work:
         times_ms[server] = client_output.psql_times_ms(server.sql(timed_copies(rows)))
+        # The splits must not slow the other server's load.
+        split_seconds[server] = seconds_of(partial(await_splits, server))
         return Work(1, sum(times_ms[server]) / 1000)
 
     load(servers, lambda server: server.sql(f"{events.TABLE}; {events.INDEXES}"))
@@ -245,7 +248,7 @@ def compare_indexed_loads(bench: Bench, caption: str, servers: Sequence[Server],
         with bench.comparison(caption, servers, as_times=True) as comparison:
             bench.measure(comparison, Measure(INDEXED, copy, is_repeatable=False))
         if len(times_ms) == 2:
-            compare_copies(bench, times_ms)
+            compare_copies(bench, times_ms, split_seconds)
         load(servers)
     else:
         load(servers, copy)
@@ -267,11 +270,14 @@ def timed_copies(rows: int) -> str:
     return script
 
 
-def compare_copies(bench: Bench, times_ms: Mapping[Server, Sequence[float]]) -> None:
+def compare_copies(
+    bench: Bench, times_ms: Mapping[Server, Sequence[float]], split_seconds: Mapping[Server, float]
+) -> None:
     header = ["statement", *(f"{server.name} (ms)" for server in times_ms), "ratio"]
     with bench.table("Each statement of that load.", *header) as table:
         for number, (ours, theirs) in enumerate(zip(*times_ms.values(), strict=True), start=1):
             table.add(f"COPY {number}", ours, theirs, theirs / ours)
+        table.add("the splits that follow", *(round(1000 * it) for it in split_seconds.values()))
 
 
 def empty_caches(server: Server, entrance: Entrance) -> None:
