@@ -9,7 +9,7 @@ use tests::partita::{Cluster, Partita};
 use tests::process::PROCESS_LIMIT;
 use tests::wait;
 
-use super::{await_rows, directory, run};
+use super::{SOON, await_rows, directory, run};
 use crate::operations::monitoring::metric;
 
 const LOADS: u32 = 4;
@@ -51,6 +51,9 @@ fn a_move_sends_the_rows_of_consecutive_loads_once() {
     create_slow_table(&mut client);
     let moving = "SELECT partita.move_partition(partition_id, 3 - worker) FROM partita.partitions";
     let plan = run(&mut client, moving);
+    // The table's scan has ended when its file is being sent.
+    let moved = || metric(port, "partita_moved_bytes_total");
+    wait::until(SOON, || (moved() > 0.0).then_some(())).unwrap();
 
     for load in 0..LOADS {
         let numbers = format!("generate_series({load}, {}, {LOADS})", LOADS * ROWS_EACH - 1);
@@ -66,7 +69,7 @@ fn a_move_sends_the_rows_of_consecutive_loads_once() {
     finish(&mut client, &plan);
 
     assert_eq!(run(&mut client, contents), before);
-    let each = metric(port, "partita_moved_bytes_total") / f64::from(LOADS * ROWS_EACH);
+    let each = moved() / f64::from(LOADS * ROWS_EACH);
     assert!(ROW_BYTES.contains(&each), "{each} bytes for each row");
 }
 

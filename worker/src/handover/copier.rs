@@ -27,7 +27,7 @@ pub(super) const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Memory for the keys of open transactions, and again for those of ended ones that wait to be
 /// read. Beyond it, all is scanned again for what such a transaction has written.
 const KEY_BYTES_MAX: usize = 8 << 20;
-/// A scan stops after so many keys, even if it has found nothing to send.
+/// A round stops after so many keys, even if it has found nothing to send.
 const SCANNED_KEYS_MAX: usize = 1 << 17;
 /// A round that fills files holds up no commit, and scans so many times as much as another sends.
 const FILLING_FACTOR: usize = 4;
@@ -43,7 +43,7 @@ pub(crate) struct Copier {
     /// No horizon passes this while the handover lasts. One that was announced while the handover
     /// was being recorded may be above [`Handover::began`].
     pub(crate) began: Timestamp,
-    /// Whether all transactions that were prepared by then are known to be decided.
+    /// Whether all transactions that were prepared at or before `began` are known to be decided.
     pub(crate) may_scan: bool,
     spans: Vec<Span>,
     tasks: Tasks,
@@ -52,6 +52,8 @@ pub(crate) struct Copier {
     /// What each open transaction has written, by span; `None` if that is too much.
     open: BTreeMap<TransactionId, Option<Vec<(usize, Bytes)>>>,
     key_bytes: usize,
+    /// The keys that the present round has looked at.
+    scanned_keys: usize,
 }
 
 impl Copier {
@@ -73,6 +75,7 @@ impl Copier {
             shipment: None,
             open: BTreeMap::new(),
             key_bytes: 0,
+            scanned_keys: 0,
         }
     }
 
@@ -182,8 +185,8 @@ impl Copier {
         awaited.map_or(batch, |it| &mut it.deferred).add(&self.spans[span], key, at, value)
     }
 
-    /// Reads until the batch has `bytes_max`; the keys of ended transactions come first, and count
-    /// for nothing. Answers the bytes that count. Blocks.
+    /// Reads until the batch has `bytes_max`. What it reads for ended transactions counts for
+    /// nothing. Answers the bytes that count. Blocks.
     pub(crate) fn read(
         &mut self,
         (engine, state): (&Engine, &CatalogState),
@@ -191,25 +194,21 @@ impl Copier {
         bytes_max: usize,
     ) -> Result<usize> {
         let mut counted = 0;
+        self.scanned_keys = 0;
         while counted < bytes_max
+            && self.scanned_keys < SCANNED_KEYS_MAX
             && !self.is_full(batch)
             && let Some(task) = self.tasks.pop()
         {
             if !task.is_first() {
-                match self.read_rows(engine, task, batch, usize::MAX)? {
-                    true => continue,
-                    false => break,
-                }
+                self.read_rows(engine, task, batch, usize::MAX)?;
+                continue;
             }
             if self.shipment.is_none() {
                 self.shipment = self.begin_shipment(engine, state, &task)?;
             }
             match &self.shipment {
-                None => {
-                    let (before, left) = (batch.bytes, bytes_max - counted);
-                    let is_done = self.read_rows(engine, task, batch, left)?;
-                    counted += (batch.bytes - before).max(if is_done { 0 } else { left });
-                }
+                None => counted += self.read_rows(engine, task, batch, bytes_max - counted)?,
                 Some(shipment) => {
                     match shipment.is_open() {
                         true => {
@@ -253,9 +252,8 @@ impl Copier {
     ) -> Result<bool> {
         let (shard, range) = self.scan_range(&task);
         let (mut last, mut is_full, mut noted) = (Vec::new(), Ok(false), 0);
-        let mut scanned = 0;
         let is_done = engine.view(shard).histories(range, task.since, &mut |history| {
-            scanned += 1;
+            self.scanned_keys += 1;
             // Later writers are in the log.
             for writer in history.undecided.iter().filter(|_| task.is_first()) {
                 self.note_open(*writer, task.span, &history.key);
@@ -264,7 +262,7 @@ impl Copier {
             (*history.key).clone_into(&mut last);
             is_full = take(self, history);
             match is_full {
-                Ok(false) if noted < BATCH_BYTES_MAX && scanned < SCANNED_KEYS_MAX => {
+                Ok(false) if noted < BATCH_BYTES_MAX && self.scanned_keys < SCANNED_KEYS_MAX => {
                     ControlFlow::Continue(())
                 }
                 _ => ControlFlow::Break(()),
@@ -278,21 +276,22 @@ impl Copier {
         Ok(is_done)
     }
 
-    /// Adds about so many bytes of a task as rows. Returns whether those were all.
+    /// Adds about so many bytes of a task as rows. Returns the bytes that the round has used up.
     fn read_rows(
         &mut self,
         engine: &Engine,
         task: Task,
         batch: &mut Batch,
         bytes_max: usize,
-    ) -> Result<bool> {
+    ) -> Result<usize> {
         let (span, before) = (task.span, batch.bytes);
-        self.scan(engine, task, |copier, History { key, committed, .. }| {
+        let is_done = self.scan(engine, task, |copier, History { key, committed, .. }| {
             for (at, value) in &committed {
                 copier.add((span, &key), *at, value.as_ref(), batch)?;
             }
             Ok(batch.bytes - before >= bytes_max || copier.is_full(batch))
-        })
+        })?;
+        Ok((batch.bytes - before).max(if is_done { 0 } else { bytes_max }))
     }
 
     /// Adds about so many bytes of a task to the shipment, which ends with the task at the latest.

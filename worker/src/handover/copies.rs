@@ -22,6 +22,13 @@ impl Copies {
         self.0.lock().values().map(|(position, _)| *position).min()
     }
 
+    /// Records that a copy no longer needs the log before its position.
+    pub(super) fn note_position(&self, copier: &Copier) {
+        if let Some((position, _)) = self.0.lock().get_mut(&copier.handover.id) {
+            *position = copier.position;
+        }
+    }
+
     pub(super) fn slot(&self, handover: CatalogVersion) -> Slot {
         self.0.lock().get(&handover).map(|(_, slot)| Arc::clone(slot)).unwrap_or_default()
     }

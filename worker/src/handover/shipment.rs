@@ -4,7 +4,7 @@
 //! The files are first filled by the scan, and then sent one after the other. Meanwhile the log may
 //! delete a key that they have, and the target must not remove that deletion before it gets what
 //! the deletion hides. The horizon protects those that are newer than the beginning of the copy.
-//! Older ones, which were on their way to the log then, wait for the last file.
+//! Older ones, which the feed of an asynchronous index writes late, wait for the last file.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;

@@ -106,6 +106,16 @@ impl Core {
         mut copier: Copier,
         bytes_max: usize,
     ) -> Result<(Copier, Round)> {
+        if !copier.may_scan && !copier.is_empty() {
+            let decided = self.await_prepared(&copier.handover, copier.began);
+            copier.may_scan = timeout(QUIET_WAIT, decided).await.is_ok();
+            // Nothing has been sent yet, so the scan will find all that the log has so far.
+            copier.position = self.engine.log_end();
+            if !copier.may_scan {
+                self.copies.note_position(&copier);
+                return Ok((copier, Round { scanned: 0, bytes: 0, is_complete: false }));
+            }
+        }
         let end = self.engine.log_end();
         self.engine.assert_invariant(
             copier.position <= end,
@@ -116,13 +126,6 @@ impl Core {
         } else {
             // A frame can be read from the log a moment before it is applied.
             self.pipeline.sync().await?;
-            copier.may_scan = copier.may_scan
-                || timeout(QUIET_WAIT, self.await_prepared(&copier.handover, copier.began))
-                    .await
-                    .is_ok();
-            if !copier.may_scan {
-                return Ok((copier, Round { scanned: 0, bytes: 0, is_complete: false }));
-            }
         }
         let core = Arc::clone(self);
         let (copier, frame, round) =
@@ -135,13 +138,13 @@ impl Core {
             return Err(WorkerError::StaleMap);
         }
         telemetry::metrics::METRICS.moved_bytes.inc_by(round.bytes as u64);
-        self.copies.0.lock().entry(id).and_modify(|(position, _)| *position = copier.position);
+        self.copies.note_position(&copier);
         Ok((copier, round))
     }
 
-    /// Waits for the decisions of the transactions that may commit before the copy began. The
-    /// horizon does not protect their deletions, so a merge could remove one after the scan has
-    /// sent the row, and before the key is read again.
+    /// Waits for the decisions of the transactions whose commit timestamps may be at or below
+    /// `began`. The horizon does not protect their deletions, so a merge could remove one after the
+    /// row has been sent, and before its key is read again.
     async fn await_prepared(&self, handover: &Handover, began: Timestamp) {
         self.pipeline.settle(began).await;
         let partitions = source_partitions(handover);
