@@ -1,4 +1,4 @@
-"""Parses what pgbench, sysbench and psql print. A run with failed transactions is a Failure."""
+"""Parses what pgbench, sysbench and psql print. Failed transactions are a Failure, or counted."""
 
 import re
 
@@ -16,6 +16,17 @@ def pgbench(output: str) -> Work:
     retries = re.search(r"^total number of retries: (\d+)", output, re.MULTILINE)
     rate = float(_field(r"^tps = ([\d.]+)", output))
     return Work(count, count / rate, int(retries[1]) if retries else 0)
+
+
+def pgbench_with_errors(output: str) -> tuple[int, list[str]]:
+    """The transactions that succeeded, and a message for each error.
+
+    A client goes on after a deadlock or a serialization failure, and stops at any other error.
+    """
+    count = int(_field(r"^number of transactions actually processed: (\d+)", output))
+    conflicts = int(_field(r"^number of failed transactions: (\d+)", output))
+    stops = re.findall(r"client \d+ (?:script \d+ )?aborted.*", output)
+    return count, [*stops, *["a deadlock or a serialization failure"] * conflicts]
 
 
 def pgbench_latencies_ms(log: str, without_client_lag: bool = False) -> list[float]:

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from harness import client_output, machine
+from harness import client_output, machine, report
 from harness.installation import postgres_program
 from harness.processes import Background, background, temporary_folder, wait_until
 from harness.servers import Server
@@ -28,19 +28,29 @@ class Load:
 
     def run(self, server: Server, seconds: float) -> Work:
         """Runs as fast as the server answers, with one pgbench for each of its ports."""
-        ports = server.ports()[: self.clients]
-        with contextlib.ExitStack() as stack:
-            runs = []
-            for position, port in enumerate(ports):
-                clients = len(range(position, self.clients, len(ports)))
-                threads = min(clients, max(1, THREADS_MAX // len(ports)))
-                runs.append(stack.enter_context(self._start(port, seconds, clients, threads)))
+        with self._start_on_all_ports(server, seconds) as runs:
             if seconds != int(seconds):
                 _end_after(runs, self.clients, seconds)
             works = [client_output.pgbench(run.finish()) for run in runs]
         count = sum(work.count for work in works)
         rate = sum(work.rate for work in works)
         return Work(count, count / rate, sum(work.retries for work in works))
+
+    def run_despite_errors(self, server: Server, seconds: float) -> tuple[Work, int]:
+        """Also counts the clients that got an error, each of which stops at its first.
+
+        The time lasts until the statements in flight have ended.
+        """
+        began = time.monotonic()
+        with self._start_on_all_ports(server, seconds) as runs:
+            for run in runs:
+                run.child.wait()
+            elapsed = time.monotonic() - began
+            outcomes = [client_output.pgbench_with_errors(run.output()) for run in runs]
+        errors = [error for _, errors in outcomes for error in errors]
+        if errors:
+            report.note(f"the first of {len(errors)} errors on {server.name}: {errors[0]}")
+        return Work(sum(count for count, _ in outcomes), elapsed), len(errors)
 
     def latencies_ms(
         self,
@@ -64,6 +74,17 @@ class Load:
                 client_output.pgbench(run.finish())
             log = "".join(file.read_text() for file in folder.iterdir())
         return client_output.pgbench_latencies_ms(log, without_client_lag)
+
+    @contextlib.contextmanager
+    def _start_on_all_ports(self, server: Server, seconds: float) -> Iterator[list[Background]]:
+        ports = server.ports()[: self.clients]
+        with contextlib.ExitStack() as stack:
+            runs = []
+            for position, port in enumerate(ports):
+                clients = len(range(position, self.clients, len(ports)))
+                threads = min(clients, max(1, THREADS_MAX // len(ports)))
+                runs.append(stack.enter_context(self._start(port, seconds, clients, threads)))
+            yield runs
 
     @contextlib.contextmanager
     def _start(

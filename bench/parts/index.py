@@ -12,6 +12,7 @@ from parts import (
     large_transaction,
     loads,
     monitoring,
+    overload,
     plans,
     rebalancing,
     rebuild,
@@ -82,4 +83,5 @@ PARTS = [
     monitoring.MONITORING,
     monitoring.CONSOLE,
     interrupt.INTERRUPT,
+    overload.OVERLOAD,
 ]

@@ -44,6 +44,18 @@ class Pgbench(unittest.TestCase):
             with self.subTest(output):
                 self.assertRaises(Failure, client_output.pgbench, output)
 
+    def test_errors_are_listed(self) -> None:
+        self.assertEqual(client_output.pgbench_with_errors(PGBENCH), (1000, []))
+        output = (
+            "pgbench: error: client 3 script 0 aborted in command 0 query 0: ERROR:  no memory\n"
+            "pgbench: error: client 4 aborted in command 0 (SQL) of script 0; perhaps it died\n"
+            + PGBENCH.replace("failed transactions: 0", "failed transactions: 2", 1)
+            + "pgbench: error: Run was aborted; the above results are incomplete."
+        )
+        count, errors = client_output.pgbench_with_errors(output)
+        self.assertEqual((count, len(errors)), (1000, 4))
+        self.assertIn("ERROR:  no memory", errors[0])
+
     def test_latencies(self) -> None:
         log = "0 1 1500 0 1700000000 1 500\n1 1 250 0 1700000000 2 0\n"
         self.assertEqual(client_output.pgbench_latencies_ms(log), [1.5, 0.25])
