@@ -42,8 +42,9 @@ fn finish(client: &mut Client, plan: &str) {
     assert_eq!(run(client, "SELECT count(*) FROM partita.verify_index('by_n')"), "0");
 }
 
-#[test]
-fn a_move_sends_the_rows_of_consecutive_loads_once() {
+/// Runs `writes` while a move is between the table's rows and its index. Returns the bytes that
+/// the move has sent.
+fn bytes_moved_beside(writes: impl FnOnce(&Partita, &mut Client)) -> f64 {
     let (folder, port) = (directory(), client_port());
     let arguments = ["--workers", "2", "--http", &port.to_string()];
     let partita = Partita::start_with(folder.path(), &arguments, &[]).unwrap();
@@ -55,22 +56,46 @@ fn a_move_sends_the_rows_of_consecutive_loads_once() {
     let moved = || metric(port, "partita_moved_bytes_total");
     wait::until(SOON, || (moved() > 0.0).then_some(())).unwrap();
 
-    for load in 0..LOADS {
-        let numbers = format!("generate_series({load}, {}, {LOADS})", LOADS * ROWS_EACH - 1);
-        let changes = format!(
-            "INSERT INTO t SELECT repeat(md5(i::text), 32), i FROM {numbers} i; DELETE FROM t \
-             WHERE n < 0 AND n % 10 = -{load}"
-        );
-        run(&mut client, &changes);
-        run(&mut client, "CHECKPOINT");
-    }
+    writes(&partita, &mut client);
     let contents = "SELECT count(*), sum(n), sum(hashtext(id)) FROM t";
     let before = run(&mut client, contents);
     finish(&mut client, &plan);
 
     assert_eq!(run(&mut client, contents), before);
-    let each = moved() / f64::from(LOADS * ROWS_EACH);
+    moved()
+}
+
+fn insert(numbers: &str) -> String {
+    format!("INSERT INTO t SELECT repeat(md5(i::text), 32), i FROM generate_series({numbers}) i")
+}
+
+#[test]
+fn a_move_sends_the_rows_of_consecutive_loads_once() {
+    let moved = bytes_moved_beside(|_, client| {
+        for load in 0..LOADS {
+            let rows = insert(&format!("{load}, {}, {LOADS}", LOADS * ROWS_EACH - 1));
+            run(client, &format!("{rows}; DELETE FROM t WHERE n < 0 AND n % 10 = -{load}"));
+            run(client, "CHECKPOINT");
+        }
+    });
+    let each = moved / f64::from(LOADS * ROWS_EACH);
     assert!(ROW_BYTES.contains(&each), "{each} bytes for each row");
+}
+
+/// A rescan for the load would send the other client's rows a second time.
+#[test]
+fn a_move_sends_nothing_again_for_a_load_that_was_rolled_back() {
+    let moved = bytes_moved_beside(|partita, client| {
+        let mut loader = Client::connect(partita.address()).unwrap();
+        run(&mut loader, &format!("BEGIN; {}", insert(&format!("1, {ROWS_EACH}"))));
+        for first in (ROWS_EACH + 1..2 * ROWS_EACH).step_by(100) {
+            run(client, &insert(&format!("{first}, {first} + 99")));
+        }
+        run(&mut loader, "ROLLBACK");
+    });
+    // A small commit goes out with its index entries, which makes 4 KB. The files add about 1 KB.
+    let each = moved / f64::from(ROWS_EACH);
+    assert!((4000.0..6400.0).contains(&each), "{each} bytes for each row");
 }
 
 #[test]
@@ -80,8 +105,7 @@ fn rows_stay_deleted_if_that_is_decided_during_their_move() {
     let [mut client, mut deleter] = [(); 2].map(|()| Client::connect(cluster.address()).unwrap());
     run(&mut client, "ALTER SYSTEM SET partita.rebalance = manual");
     create_slow_table(&mut client);
-    let rows = format!("SELECT repeat(md5(i::text), 32), i FROM generate_series(1, {ROWS_EACH}) i");
-    run(&mut client, &format!("INSERT INTO t {rows}"));
+    run(&mut client, &insert(&format!("1, {ROWS_EACH}")));
     run(&mut client, "CREATE TABLE other (id int PRIMARY KEY) WITH (partitions = 1)");
     let placing = format!("SELECT partita.wait_plan(({}))", move_to(3, "other"));
     run(&mut client, &placing);

@@ -13,7 +13,7 @@ use catalog::objects::rebalancing::Handover;
 use catalog::state::CatalogState;
 use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::KeyRange;
-use storage::{Attachment, Change, Engine, Frame, History, Record, ScanRange};
+use storage::{Attachment, Change, Engine, Frame, History, Record, ScanRange, TransactionState};
 
 use super::batch::{Batch, Span};
 use super::shipment::Shipment;
@@ -146,14 +146,18 @@ impl Copier {
         }
     }
 
-    /// Has the keys of the transactions that have ended read again.
-    pub(crate) fn release(&mut self, has_ended: impl Fn(TransactionId) -> bool) {
+    /// Has the keys of the transactions that have ended read again, unless they were aborted.
+    pub(crate) fn release(&mut self, engine: &Engine, has_ended: impl Fn(TransactionId) -> bool) {
         let ended: Vec<_> = self.open.extract_if(.., |id, _| has_ended(*id)).collect();
         for (id, written) in ended {
             // An id is older than all that its transaction writes.
             let since = Timestamp(id.0);
             let bytes: usize = written.iter().flatten().map(|(_, key)| size_of_key(key)).sum();
             self.key_bytes -= bytes;
+            // A drain that has aborted a load must seal before the load begins again.
+            if engine.transaction_state(id) == TransactionState::Aborted {
+                continue;
+            }
             if let Some(keys) = written.filter(|_| self.tasks.key_bytes() + bytes <= KEY_BYTES_MAX)
             {
                 for (span, key) in keys {

@@ -175,7 +175,7 @@ impl Core {
             }
             copier.follow(frames, &mut batch)?;
         }
-        copier.release(|id| self.participants.get(id).is_none());
+        copier.release(&self.engine, |id| self.participants.get(id).is_none());
         let scanned = copier.read((&self.engine, &self.cache.current()), &mut batch, bytes_max)?;
         let round = Round {
             scanned,
