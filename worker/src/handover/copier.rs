@@ -13,7 +13,7 @@ use catalog::objects::rebalancing::Handover;
 use catalog::state::CatalogState;
 use common::ids::{LogPosition, RelationId, ShardId, Timestamp, TransactionId};
 use partition::range::KeyRange;
-use storage::{Attachment, Change, Engine, Frame, History, Record, ScanRange, TransactionState};
+use storage::{Attachment, Change, Engine, Frame, History, Record, ScanRange};
 
 use super::batch::{Batch, Span};
 use super::shipment::Shipment;
@@ -155,7 +155,7 @@ impl Copier {
             let bytes: usize = written.iter().flatten().map(|(_, key)| size_of_key(key)).sum();
             self.key_bytes -= bytes;
             // A drain that has aborted a load must seal before the load begins again.
-            if engine.transaction_state(id) == TransactionState::Aborted {
+            if engine.is_surely_aborted(id) {
                 continue;
             }
             if let Some(keys) = written.filter(|_| self.tasks.key_bytes() + bytes <= KEY_BYTES_MAX)

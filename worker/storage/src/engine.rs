@@ -477,6 +477,13 @@ impl Engine {
         Timestamp(self.shared.forgotten_below.load(Ordering::SeqCst))
     }
 
+    /// Whether a transaction is known to be aborted. Its state does not prove that: a late question
+    /// logs an abort in the place of a forgotten commit.
+    pub fn is_surely_aborted(&self, id: TransactionId) -> bool {
+        self.transaction_state(id) == TransactionState::Aborted
+            && Timestamp(id.0) >= self.forgotten_below()
+    }
+
     /// Shows readers the outcome of a prepared transaction (its commit timestamp, or `None`) whose
     /// [`Record::Decide`] cannot be appended now. Nothing durable follows from it: the record is
     /// still to be appended.

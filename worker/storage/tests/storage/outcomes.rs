@@ -43,6 +43,20 @@ fn old_commits_are_forgotten_under_an_old_snapshot_and_the_engine_says_how_far()
 }
 
 #[test]
+fn an_abort_in_the_place_of_a_forgotten_commit_proves_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = open(directory.path());
+    let commits = (1..=COMMITS).flat_map(|number| decide(number * STEP, Some(number * STEP + 1)));
+    engine.append(&[commits.collect()]).unwrap();
+    engine.checkpoint().unwrap();
+    assert!(!is_remembered(&engine, 1));
+    let ids = [STEP, (COMMITS + 1) * STEP];
+    engine.append(&ids.map(|id| decide(id, None))).unwrap();
+    assert_eq!(engine.transaction_state(TransactionId(STEP)), TransactionState::Aborted);
+    assert_eq!(ids.map(|id| engine.is_surely_aborted(TransactionId(id))), [false, true]);
+}
+
+#[test]
 fn an_undecided_prepare_keeps_only_its_own_commit() {
     let directory = tempfile::tempdir().unwrap();
     let engine = open(directory.path());
