@@ -23,8 +23,10 @@ pub(super) const MEMTABLES_HELD: usize = 4;
 /// While checkpoints fail, deletions are accepted up to this many times the limit: they may be what
 /// makes room.
 const MEMTABLES_HELD_FOR_DELETIONS: usize = 6;
-/// A checkpoint begins when the log has grown by this much since the last.
+/// A checkpoint begins when the log has grown by this much since the last, or by so many times the
+/// memtables' limit if that is more.
 const LOG_BYTES_PER_CHECKPOINT: u64 = 192 << 20;
+const LOG_PER_MEMTABLE: u64 = 2;
 /// On a disk that is nearly full it begins earlier, while there is room for it: at this part of the
 /// free space, but not below [`LOG_BYTES_MIN`].
 const AVAILABLE_PART: u64 = 4;
@@ -113,8 +115,9 @@ impl Shared {
     }
 
     pub(super) fn wants_checkpoint(&self) -> bool {
+        let usual = (self.memtable_limit() as u64).saturating_mul(LOG_PER_MEMTABLE);
         let log_bytes_max = (self.space.available() / AVAILABLE_PART)
-            .clamp(LOG_BYTES_MIN, LOG_BYTES_PER_CHECKPOINT);
+            .clamp(LOG_BYTES_MIN, usual.max(LOG_BYTES_PER_CHECKPOINT));
         self.active_bytes.load(Ordering::Acquire) > self.memtable_limit()
             || self.log_growth() > log_bytes_max
     }
