@@ -7,10 +7,11 @@ use std::process::{Command, Stdio};
 use tests::client::Client;
 use tests::nodes::{Nodes, Role, client_port};
 use tests::partita::{Partita, client_address, command};
+use tests::wait;
 
 use super::{curl, outcome};
 use crate::cluster::replication::load::under_load;
-use crate::cluster::replication::{await_rows, directory, is_serialization_failure, run};
+use crate::cluster::replication::{SOON, await_rows, directory, is_serialization_failure, run};
 
 const MARKUP: &str = r#""<img src=x onerror=alert(1)>""#;
 
@@ -192,6 +193,40 @@ fn it_uses_tls_and_the_privileges_of_the_role_and_refuses_other_sites() {
     );
     post("logout", &plain, "{}");
     assert_eq!(post("query", &plain, &heat).0, 401);
+}
+
+#[test]
+fn it_shows_loads_and_index_builds_to_those_who_may_see_them() {
+    let (folder, port) = (directory(), client_port());
+    let partita = Partita::start_with(folder.path(), &["--http", &port.to_string()], &[]).unwrap();
+    let [mut holder, mut loader, mut builder] =
+        [(); 3].map(|()| Client::connect(partita.address()).unwrap());
+    run(&mut holder, "CREATE ROLE plain LOGIN");
+    run(&mut holder, "CREATE TABLE loaded (k int PRIMARY KEY); CREATE TABLE built (k int)");
+    let post = |path: &str, token: &str, body: &str| {
+        let url = format!("http://127.0.0.1:{port}/api/{path}");
+        curl(&url, &["--json", body, "--oauth2-bearer", token]).1
+    };
+    let [plain, superuser] = ["plain", "postgres"].map(|user| {
+        let body = format!(r#"{{"user": "{user}", "password": "", "database": "postgres"}}"#);
+        post("login", "none", &body)
+    });
+    let shown = |token: &str| post("query", token, r#"{"name": "progress"}"#);
+
+    // Both commands wait for this transaction.
+    run(&mut holder, "BEGIN; INSERT INTO loaded VALUES (1); INSERT INTO built VALUES (1)");
+    std::thread::scope(|scope| {
+        scope.spawn(|| loader.copy_in("COPY loaded FROM STDIN", "1\n").unwrap());
+        scope.spawn(|| run(&mut builder, "CREATE INDEX CONCURRENTLY ON built (k)"));
+        let words = ["COPY FROM", r#""loaded""#, "CREATE INDEX", r#""built""#];
+        let has_both = || words.iter().all(|word| shown(&superuser).contains(word)).then_some(());
+        let has_both = wait::until(SOON, has_both).is_some();
+        let [all, own] = [&superuser, &plain].map(|token| shown(token));
+        run(&mut holder, "ROLLBACK");
+        assert!(has_both, "{all}");
+        assert_eq!(own, "[]");
+    });
+    assert_eq!(shown(&superuser), "[]");
 }
 
 #[test]

@@ -38,18 +38,21 @@ function action(title, name, of, kind) {
 
 const pages = {
   async cluster() {
-    const [nodes, health, history] = await Promise.all(['nodes', 'health', 'throughput'].map((name) => query(name)));
+    const [nodes, health, history, running] = await Promise.all(['nodes', 'health', 'throughput', 'progress'].map((name) => query(name)));
     const state = (node) => h('span', { class: { live: 'good', slow: 'warn' }[node.health] ?? 'bad' }, node.health);
     const leads = (node) => `${node.leads} of ${node.copies} groups${node.leads_catalog ? ', catalog' : ''}`;
     const columns = [['Node', (node) => workerName(node.worker)], ['Health', state], plain('Region', 'region'), plain('Zone', 'zone'), plain('Address', 'address'), plain('SQL', 'sql_address'),
       ['Leads', leads], numeric('Partitions', 'partitions'), numeric('Size', 'bytes', bytes), numeric('Requests/s', 'requests_per_s'), numeric('Lag (ms)', 'lag_ms'),
       numeric('Merges due', 'pending_merges')];
+    const progress = [plain('Session', 'pid'), plain('Command', 'command'), plain('Database', 'database'), plain('Table', 'relation'), plain('Phase', 'phase'), numeric('Rows', 'rows'),
+      numeric('Of', 'rows_total'), numeric('Data', 'bytes', bytes)];
     const problems = health.length ? table(health, [['Problem', (row) => h('span', { class: 'warn' }, row.problem)], plain('Advice', 'advice')]) : h('p', { class: 'good' }, 'Nothing is wrong.');
     return [
       card('', 'Nodes', 'partita.workers, partita.replicas', table(nodes, columns, 'There are no workers.')),
       card('half', 'Statements a second', 'partita.throughput', lineChart(history, [['all', 'statements'], ['errors', 'errors']])),
       card('half', 'Latency in milliseconds', 'partita.throughput', lineChart(history, [['median', 'median'], ['highest p99 of a node', 'p99']])),
       card('', 'Health', 'partita.health', problems),
+      card('', 'Loads and index builds', 'pg_stat_progress_copy, pg_stat_progress_create_index', table(running, progress, 'None is running that this role may see.')),
     ];
   },
 

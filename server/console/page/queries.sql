@@ -15,6 +15,13 @@ ORDER BY w.worker LIMIT 1000;
 -- name: health
 SELECT kind, problem, advice FROM partita.health LIMIT 100;
 
+-- name: progress
+SELECT pid, datname AS database, command, CASE WHEN datname = current_database() THEN nullif(relid, 0)::regclass::text END AS relation, phase, rows, rows_total, bytes
+FROM (SELECT pid, datname, command, relid, NULL AS phase, tuples_processed AS rows, NULL::int8 AS rows_total, bytes_processed AS bytes FROM pg_stat_progress_copy
+      UNION ALL
+      SELECT pid, datname, command, relid, phase, tuples_done, nullif(tuples_total, 0), NULL FROM pg_stat_progress_create_index) running
+WHERE command IS NOT NULL ORDER BY pid LIMIT 500;
+
 -- name: throughput
 SELECT extract(epoch FROM at)::float8 AS at, sum(statements_per_s) AS statements, sum(errors_per_s) AS errors,
        sum(median_ms * statements_per_s) / nullif(sum(statements_per_s), 0) AS median, max(p99_ms) AS p99
