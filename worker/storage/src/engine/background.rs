@@ -114,10 +114,14 @@ impl Shared {
         self.active_bytes.load(Ordering::Acquire) + self.frozen_bytes.load(Ordering::Acquire)
     }
 
+    /// How much log makes a checkpoint due while the disk has room.
+    fn log_limit(&self) -> u64 {
+        (LOG_PER_MEMTABLE * self.memtable_limit() as u64).max(LOG_BYTES_PER_CHECKPOINT)
+    }
+
     pub(super) fn wants_checkpoint(&self) -> bool {
-        let usual = (self.memtable_limit() as u64).saturating_mul(LOG_PER_MEMTABLE);
-        let log_bytes_max = (self.space.available() / AVAILABLE_PART)
-            .clamp(LOG_BYTES_MIN, usual.max(LOG_BYTES_PER_CHECKPOINT));
+        let log_bytes_max =
+            (self.space.available() / AVAILABLE_PART).clamp(LOG_BYTES_MIN, self.log_limit());
         self.active_bytes.load(Ordering::Acquire) > self.memtable_limit()
             || self.log_growth() > log_bytes_max
     }
@@ -151,7 +155,7 @@ impl Shared {
             self.files.end().0.saturating_sub(self.checkpoint_position.load(Ordering::Acquire));
         self.active_bytes.load(Ordering::Acquire) > MEMTABLES_HELD / 2 * self.memtable_limit()
             || self.memtable_bytes() > MEMTABLES_HELD * self.memtable_limit()
-            || unflushed > MEMTABLES_HELD as u64 * LOG_BYTES_PER_CHECKPOINT
+            || unflushed > MEMTABLES_HELD as u64 * self.log_limit()
     }
 
     /// Asks for what is due after an append, successful or not. The caller holds no lock.
