@@ -253,7 +253,7 @@ fn every_operation_may_be_the_last() {
             Step::Write { rows: rows(round) },
             Step::Provisional { slot: 0, rows: rows(round + 50), buffered: true },
             Step::Provisional { slot: 1, rows: rows(round + 90), buffered: round % 2 == 0 },
-            Step::Undo { slot: 1, back: 0 },
+            Step::Undo { slot: 1, back: 1 },
             Step::Prepare { slot: 0 },
             Step::Shape { shard: 0, relation: 0, is_right: round == 0 },
             Step::BeginFile { shard: 0, relation: 0, rows: rows(round + 130), sent: 40 },
@@ -268,6 +268,8 @@ fn every_operation_may_be_the_last() {
             Step::Reopen,
         ]);
     }
+    // The last quarter of the steps follows the crash.
+    steps.extend((0..4).map(|seed| Step::Write { rows: rows(seed + 170) }));
     let mut after = 0;
     while crash(
         &steps,
