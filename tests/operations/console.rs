@@ -218,7 +218,7 @@ fn it_shows_loads_and_index_builds_to_those_who_may_see_them() {
     std::thread::scope(|scope| {
         scope.spawn(|| loader.copy_in("COPY loaded FROM STDIN", "1\n").unwrap());
         scope.spawn(|| run(&mut builder, "CREATE INDEX CONCURRENTLY ON built (k)"));
-        let words = ["COPY FROM", r#""loaded""#, "CREATE INDEX", r#""built""#];
+        let words = ["COPY FROM", "public.loaded", "CREATE INDEX", "public.built"];
         let has_both = || words.iter().all(|word| shown(&superuser).contains(word)).then_some(());
         let has_both = wait::until(SOON, has_both).is_some();
         let [all, own] = [&superuser, &plain].map(|token| shown(token));
