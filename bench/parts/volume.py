@@ -134,11 +134,16 @@ def measure_updates(bench: Bench) -> None:
     ):
         server.sql(f"{events.TABLE}; {events.INDEXES}")
         load([server], partial(Server.sql, script=copy), await_splits)
-        with bench.table(caption, "seconds", "1/s", "memory (MB)", "disk (MB)") as table:
+        header = ["seconds", "1/s", "CPU (µs)", "written (kB)", "memory (MB)", "disk (MB)"]
+        with bench.table(caption, *header) as table:
             for number in range(1, bench.rounds + 1):
-                rate = clients.run(server, bench.seconds).rate
+                cpu, written = server.cpu_seconds(), server.written_megabytes()
+                work = clients.run(server, bench.seconds)
+                cpu_each = 1e6 * (server.cpu_seconds() - cpu) / work.count
+                written_each = 1024 * (server.written_megabytes() - written) / work.count
                 sizes = server.resident_megabytes(), server.disk_megabytes(without=LOG_FOLDERS)
-                table.add(f"{number * bench.seconds:.0f}", rate, *sizes)
+                elapsed = f"{number * bench.seconds:.0f}"
+                table.add(elapsed, work.rate, cpu_each, written_each, *sizes)
 
 
 def measure_nodes(bench: Bench) -> None:
