@@ -31,10 +31,13 @@ const ATTEMPTS_MAX: u32 = 10;
 const FRESH_WAIT_MS: u32 = 30_000;
 /// So many snapshots are tried within that time.
 const SNAPSHOTS_MAX: usize = 5;
-/// The background check reads at most so many bytes a second, and pauses at least so long after
-/// each piece.
+/// The background check scans at most so many bytes a second.
 const BACKGROUND_RATE: f64 = 2e6;
-const BACKGROUND_PAUSE: Duration = Duration::from_millis(20);
+/// The lookups for a piece can cost far more than its bytes, so the background check also pauses
+/// for this multiple of the piece's time. The pause stays within the two limits.
+const BACKGROUND_PAUSE_FACTOR: u32 = 19;
+const BACKGROUND_PAUSE_MIN: Duration = Duration::from_millis(20);
+const BACKGROUND_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The first background check begins no later than this after the start, so that restarts do not
 /// prevent it.
 const FIRST_CHECK: Duration = Duration::from_secs(3_600);
@@ -121,6 +124,7 @@ impl Coordinator {
                     partition,
                     from,
                 };
+                let began = Instant::now();
                 let MaintenanceReply::Verified { faults, bytes, next } =
                     leader.maintenance(MaintenanceRequest::Verify(request)).await?
                 else {
@@ -130,11 +134,7 @@ impl Coordinator {
                     faults.len() as u64;
                 findings.faults.extend(faults.into_iter().take(FAULTS_MAX - findings.faults.len()));
                 if pace == Pace::Background {
-                    tokio::time::sleep(
-                        BACKGROUND_PAUSE
-                            .max(Duration::from_secs_f64(bytes as f64 / BACKGROUND_RATE)),
-                    )
-                    .await;
+                    tokio::time::sleep(background_pause(bytes, began.elapsed())).await;
                     snapshot = self.snapshot_with(state, index).await?;
                 }
                 from = next;
@@ -208,6 +208,12 @@ impl Coordinator {
             }
         }
     }
+}
+
+/// The pause after a piece of so many bytes, which took so long.
+fn background_pause(bytes: u64, took: Duration) -> Duration {
+    let for_bytes = Duration::from_secs_f64(bytes as f64 / BACKGROUND_RATE);
+    for_bytes.max(took * BACKGROUND_PAUSE_FACTOR).clamp(BACKGROUND_PAUSE_MIN, BACKGROUND_PAUSE_MAX)
 }
 
 /// Checks all indexes every `partita.verify_interval`, if that is this coordinator's job, until
