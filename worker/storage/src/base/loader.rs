@@ -92,9 +92,14 @@ impl Loader {
         self.arriving.add(&self.manifest.tables, id, piece)
     }
 
+    /// Makes the pieces durable that have come so far.
+    pub(crate) fn sync_pieces(&mut self) -> Result<(), StorageError> {
+        self.arriving.sync(&self.manifest.tables)
+    }
+
     /// Ends the file whose pieces have come. [`Self::add_runs`] will name it.
     pub(crate) fn end_file(&mut self, id: FileId) -> Result<(), StorageError> {
-        let new = std::mem::take(&mut self.arriving).finish(&self.manifest.tables, id)?;
+        let new = self.arriving.finish(&self.manifest.tables, id)?;
         self.add_file(new);
         Ok(())
     }
@@ -102,7 +107,7 @@ impl Loader {
     /// The same for a file that is on the disk already. One that is not intact is removed.
     pub(crate) fn add_held_file(&mut self, id: FileId, len: u64) -> Result<(), StorageError> {
         let tables = &self.manifest.tables;
-        let verified = tables.adopt(id, len).and_then(|new| {
+        let verified = self.arriving.adopt(tables, id, len).and_then(|new| {
             new.file.verify().map_err(|error| tables.error(error))?;
             Ok(new)
         });
@@ -140,6 +145,7 @@ impl Loader {
     }
 
     fn commit(&mut self) -> Result<(), StorageError> {
+        self.sync_pieces()?;
         self.manifest.commit(std::mem::take(&mut self.edit))?;
         (self.edit, self.unwritten) = (self.manifest.edit(), 0);
         Ok(())

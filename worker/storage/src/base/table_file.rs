@@ -1,9 +1,10 @@
 //! Where the bytes of a table file are: in a file of its own beside the store, or in the store if
 //! it is small. So a thousand small tables need no file and no sync of their own.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 
@@ -157,11 +158,10 @@ impl TableFiles {
         len < SMALL_BYTES.min(self.files.file_bytes() / 2)
     }
 
-    /// Makes a file durable that has been written at its path. It stays there if it is dropped.
-    pub(super) fn adopt(&self, id: FileId, len: u64) -> Result<NewFile, StorageError> {
+    /// Opens a file that has been written at its path. It stays there if it is dropped.
+    fn open_written(&self, id: FileId, len: u64) -> Result<NewFile, StorageError> {
         let on_disk = self.on_disk(id);
         on_disk.open(len)?;
-        on_disk.handle()?.sync_data().map_err(StorageError::io("sync", &on_disk.path))?;
         let file = File::open(id, len, Place::Disk(on_disk), &self.files.pages);
         Ok(NewFile {
             file: file.map_err(|error| self.error(error))?,
@@ -232,16 +232,21 @@ impl TableFiles {
     }
 }
 
-/// A table file of a snapshot. Its pieces go to the disk as they come, unless it is small. They do
-/// not stay in the system's cache, where they would displace what the other groups read.
+/// The table files of a snapshot, one after the other. Their pieces go to the disk as they come,
+/// unless a file is small. They do not stay in the system's cache, where they would displace what
+/// the other groups read.
 #[derive(Default)]
 pub(super) struct Arriving {
+    /// These three fields describe the file that has not ended yet.
     unwritten: Vec<u8>,
     written: u64,
     handle: Option<Arc<dyn DiskFile>>,
+    /// The files that have got pieces since the last sync.
+    unsynced: BTreeMap<FileId, Arc<dyn DiskFile>>,
 }
 
 impl Arriving {
+    /// Has the disk begin to write a piece, and does not wait for it.
     pub(super) fn add(
         &mut self,
         tables: &TableFiles,
@@ -254,32 +259,49 @@ impl Arriving {
         }
         let path = tables.path(id);
         let create = || tables.files.disk.create(&path).map_err(StorageError::io("create", &path));
-        // The syncs of commits would wait behind that of a whole file. Each piece is synced when
-        // the next comes, so the disk works while that one travels.
-        let handle = self.take_synced(&path)?.map_or_else(create, Ok)?;
+        let handle = self.handle.take().map_or_else(create, Ok)?;
         for bytes in [&std::mem::take(&mut self.unwritten), piece] {
             handle.write_at(bytes, self.written).map_err(StorageError::io("write", &path))?;
             self.written += bytes.len() as u64;
         }
-        self.handle.insert(handle).write_behind();
+        handle.write_behind();
+        self.unsynced.insert(id, Arc::clone(self.handle.insert(handle)));
         Ok(())
     }
 
-    fn take_synced(&mut self, path: &Path) -> Result<Option<Arc<dyn DiskFile>>, StorageError> {
-        let Some(handle) = self.handle.take() else { return Ok(None) };
-        handle.sync_data().map_err(StorageError::io("sync", path))?;
-        handle.write_behind();
-        Ok(Some(handle))
+    /// Takes over a file of an earlier attempt, which may not have synced it.
+    pub(super) fn adopt(
+        &mut self,
+        tables: &TableFiles,
+        id: FileId,
+        len: u64,
+    ) -> Result<NewFile, StorageError> {
+        self.unsynced.insert(id, tables.on_disk(id).handle()?);
+        tables.open_written(id, len)
     }
 
+    /// Makes all pieces durable. A file whose sync fails is removed: the next attempt would verify
+    /// it in the system's cache, and a second sync would not report the failure again.
+    pub(super) fn sync(&mut self, tables: &TableFiles) -> Result<(), StorageError> {
+        while let Some((id, handle)) = self.unsynced.pop_first() {
+            if let Err(error) = handle.sync_data() {
+                tables.discard(id);
+                return Err(StorageError::io("sync", &tables.path(id))(error));
+            }
+            handle.write_behind();
+        }
+        Ok(())
+    }
+
+    /// Ends a file. No commit may name it before the next [sync](Self::sync).
     pub(super) fn finish(
-        mut self,
+        &mut self,
         tables: &TableFiles,
         id: FileId,
     ) -> Result<NewFile, StorageError> {
-        match self.take_synced(&tables.path(id))? {
-            Some(_) => tables.adopt(id, self.written),
-            None => tables.store(id, vec![self.unwritten]),
+        match self.handle.take() {
+            Some(_) => tables.open_written(id, std::mem::take(&mut self.written)),
+            None => tables.store(id, vec![std::mem::take(&mut self.unwritten)]),
         }
     }
 }

@@ -102,6 +102,9 @@ impl Import {
             Kind::State => self.begin_base(shard, &pairs),
             Kind::Stale => Ok(()),
             Kind::Metadata | Kind::Versions | Kind::Files => {
+                // The syncs of commits would wait behind that of many pieces. Those of one chunk
+                // are synced when the next comes, so the disk works while that one travels.
+                self.loading.iter_mut().try_for_each(|(_, loader)| loader.sync_pieces())?;
                 pairs.iter().try_for_each(|(key, value)| self.add_pair((kind, shard), key, value))
             }
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use common::ids::{LogPosition, ShardId, TransactionId};
-use storage::disk::{Disk, RealDisk};
+use storage::disk::{Disk, FaultDisk, FaultPoint, RealDisk};
 use storage::{Change, Engine, Export, Import, Record, Shape, StorageError};
 
 use crate::basics::{
@@ -45,7 +45,15 @@ fn chunks(mut export: Export) -> Vec<Bytes> {
 
 /// Whether the chunks make a complete directory.
 fn import(directory: &Path, chunks: &[Bytes]) -> Result<bool, StorageError> {
-    let mut import = Import::begin(Arc::new(RealDisk), directory, &chunks[0])?;
+    import_on(Arc::new(RealDisk), directory, chunks)
+}
+
+fn import_on(
+    disk: Arc<dyn Disk>,
+    directory: &Path,
+    chunks: &[Bytes],
+) -> Result<bool, StorageError> {
+    let mut import = Import::begin(disk, directory, &chunks[0])?;
     chunks[1..].iter().try_for_each(|chunk| import.add(chunk))?;
     Ok(import.is_complete())
 }
@@ -116,31 +124,34 @@ fn a_chunk_that_is_damaged_missing_or_repeated_is_refused() {
     assert!(import(&path, &whole).unwrap(), "what the failed attempts have left is no obstacle");
 }
 
+/// Flushes rows of 1,000 bytes that cannot be compressed.
+fn add_noise(source: &Engine, keys: std::ops::Range<u64>, at: u64) {
+    let mut below = random(4 + at);
+    let mut noise = || Vec::from_iter((0..1_000).map(|_| below(256) as u8));
+    let row = |key| Change { value: Some(noise().into()), ..merges::row(key, None) };
+    source.append(&[vec![(SHARD, merges::shape())], write(at, keys.map(row).collect())]).unwrap();
+    source.checkpoint().unwrap();
+}
+
+/// The chunks of a snapshot without the files that have arrived at that path.
+fn resumed(source: &Engine, path: &Path) -> Vec<Bytes> {
+    let mut export = Export::begin(source).unwrap();
+    export.omit(&Import::held(&(Arc::new(RealDisk) as Arc<dyn Disk>), path).unwrap());
+    chunks(export)
+}
+
 #[test]
 fn an_interrupted_transfer_goes_on_with_the_files_that_have_not_arrived() {
     let directory = tempfile::tempdir().unwrap();
     let (source, path) =
         (merges::open(&directory.path().join("source"), 1 << 20), directory.path().join("copy"));
-    let mut below = random(5);
-    let mut add = |keys: std::ops::Range<u64>, at| {
-        let mut noise = || Vec::from_iter((0..1_000).map(|_| below(256) as u8));
-        let row = |key| Change { value: Some(noise().into()), ..merges::row(key, None) };
-        source
-            .append(&[vec![(SHARD, merges::shape())], write(at, keys.map(row).collect())])
-            .unwrap();
-        source.checkpoint().unwrap();
-    };
-    let resumed = || {
-        let mut export = Export::begin(&source).unwrap();
-        export.omit(&Import::held(&(Arc::new(RealDisk) as Arc<dyn Disk>), &path).unwrap());
-        chunks(export)
-    };
+    let resumed = || resumed(&source, &path);
     let megabytes = |chunks: &[Bytes]| chunks.iter().map(Bytes::len).sum::<usize>() >> 20;
     let tables = || {
         let files = std::fs::read_dir(path.join("base")).unwrap().map(|it| it.unwrap().path());
         Vec::from_iter(files.filter(|file| file.extension().unwrap() == "table"))
     };
-    add(0..12_000, 1);
+    add_noise(&source, 0..12_000, 1);
     let whole = resumed();
     assert!(!import(&path, &whole[..whole.len() - 2]).unwrap());
     assert!(megabytes(&whole) >= 11 && megabytes(&resumed()) <= 4);
@@ -152,10 +163,64 @@ fn an_interrupted_transfer_goes_on_with_the_files_that_have_not_arrived() {
     std::fs::write(&damaged, bytes).unwrap();
     std::fs::write(&short, &std::fs::read(&short).unwrap()[..300_000]).unwrap();
     std::fs::write(&unknown, "of another source").unwrap();
-    add(12_000..13_000, 2);
+    add_noise(&source, 12_000..13_000, 2);
     assert!(import(&path, &resumed()).unwrap_err().to_string().contains("checksum mismatch"));
     let rest = resumed();
     assert!(megabytes(&rest) <= 7 && import(&path, &rest).unwrap());
     let copy = merges::open(&path, 1 << 20);
     assert!(merges::rows(&copy) == merges::rows(&source) && merges::rows(&copy).len() == 13_000);
+}
+
+#[test]
+fn the_power_may_fail_at_every_operation_of_a_transfer() {
+    let directory = tempfile::tempdir().unwrap();
+    let source = merges::open(&directory.path().join("source"), 1 << 20);
+    add_noise(&source, 0..3_500, 1);
+    let (whole, expected) = (chunks(Export::begin(&source).unwrap()), merges::rows(&source));
+    for after in 0.. {
+        let (disk, path) = (FaultDisk::new(), directory.path().join(format!("copy-{after}")));
+        disk.fail_at(FaultPoint { after, torn_permille: 500 });
+        let is_complete = import_on(Arc::new(disk.clone()), &path, &whole).unwrap_or(false);
+        disk.lose_unsynced(&mut || true).unwrap();
+        if !path.join("FORMAT").exists() {
+            // An attempt ends at the first file that has its length and not its contents.
+            let attempt = |_| import(&path, &resumed(&source, &path)).unwrap_or(false);
+            assert!(!is_complete && (0..4).any(attempt), "operation {after}");
+        }
+        assert!(merges::rows(&merges::open(&path, 1 << 20)) == expected, "operation {after}");
+        std::fs::remove_dir_all(&path).unwrap();
+        if is_complete {
+            break;
+        }
+    }
+}
+
+/// A second sync of such a file would succeed, although its bytes may not be on the disk.
+#[test]
+fn a_file_whose_sync_has_failed_is_not_kept_for_the_next_attempt() {
+    let directory = tempfile::tempdir().unwrap();
+    let (source, path) =
+        (merges::open(&directory.path().join("source"), 1 << 20), directory.path().join("copy"));
+    add_noise(&source, 0..3_500, 1);
+    let whole = resumed(&source, &path);
+    for is_resumed in [false, true] {
+        let mut failed_syncs = 0;
+        for operation in 0.. {
+            assert!(import(&path, &whole).unwrap());
+            let chunks = if is_resumed { resumed(&source, &path) } else { whole.clone() };
+            let disk = FaultDisk::new();
+            disk.fail_once_at(operation);
+            match import_on(Arc::new(disk.clone()), &path, &chunks) {
+                Err(StorageError::Io { action: "sync", path: file, .. })
+                    if file.extension().is_some_and(|it| it == "table") =>
+                {
+                    assert!(!file.exists(), "operation {operation}");
+                    failed_syncs += 1;
+                }
+                _ if failed_syncs > 0 || disk.operations() <= operation => break,
+                _ => {}
+            }
+        }
+        assert!(failed_syncs > 0);
+    }
 }
