@@ -3,9 +3,9 @@
 //!
 //! The snapshot is taken when it is sent, so it may be newer than Raft has asked for; the entries
 //! that the receiver then gets twice are ignored. A process sends one snapshot at a time for
-//! every four cores. One chunk is read, one sent and one written at a time, and a [pause](pace)
-//! follows each read and each write. An attempt that follows an interrupted one leaves out the
-//! table files that have arrived.
+//! every four cores. One chunk is read, one sent and one written at a time, and both sides make a
+//! [pause](pace) after each. An attempt that follows an interrupted one leaves out the table files
+//! that have arrived.
 //!
 //! Raft goes on from the snapshot that it has asked for, whichever is sent. The entries after that
 //! one may be purged during the wait for the turn. So an attempt that finds it outdated fails, and
@@ -116,12 +116,7 @@ async fn transfer(link: &Link, vote: Vote) -> Result<SnapshotResponse<Types>, Re
     if export.has_files() {
         export.omit(&link.send::<Bytes>(Message::HeldFiles, WRITE_WAIT).await?);
     }
-    let read = |mut export: Export| async move {
-        let began = Instant::now();
-        let read = blocking(move || export.next_chunk().map(|it| (export, it))).await;
-        pace(began).await;
-        read
-    };
+    let read = |mut export: Export| blocking(move || export.next_chunk().map(|it| (export, it)));
     let (transfer, (mut export, mut chunk)) = (RunId::random().0 as u64, read(export).await?);
     for number in 0.. {
         let Some(bytes) = chunk else { break };
@@ -129,14 +124,16 @@ async fn transfer(link: &Link, vote: Vote) -> Result<SnapshotResponse<Types>, Re
             return Err(Report::internal("the group is written faster than its copy is sent"));
         }
         link.network.links.retention.lock().note_sent(link.to, bytes.len());
+        let began = Instant::now();
         let send = link.send::<()>(Message::Chunk { transfer, number, bytes }, WRITE_WAIT);
         ((), (export, chunk)) = futures::future::try_join(send, read(export)).await?;
+        pace(began).await;
     }
     link.send(Message::Install { transfer, vote, meta }, WRITE_WAIT).await
 }
 
-/// Pauses after the work on a chunk that `began` then, which leaves up to a quarter of the time to
-/// other work. A receiver's disk goes on writing that chunk meanwhile.
+/// Pauses after a chunk that `began` then. So a transfer leaves up to a quarter of the time to
+/// commits. Only the receiver's disk may still be writing that chunk meanwhile.
 pub(crate) async fn pace(began: Instant) {
     tokio::time::sleep((began.elapsed() / PAUSE_PART).min(PAUSE_MAX)).await;
 }
