@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import threading
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -105,6 +106,29 @@ def busy_cores() -> float:
     before = busy_ticks()
     time.sleep(0.25)
     return (busy_ticks() - before) / TICKS_PER_SECOND / 0.25
+
+
+@contextlib.contextmanager
+def timed_loops() -> Iterator[list[float]]:
+    """The milliseconds of CPU time that a fixed loop takes, once a second during the block.
+
+    They rise while the host of a virtual machine is busy.
+    """
+    times_ms, ended = list[float](), threading.Event()
+
+    def repeat() -> None:
+        while not times_ms or not ended.wait(1):
+            began = time.thread_time()
+            sum(range(100_000))
+            times_ms.append(1000 * (time.thread_time() - began))
+
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield times_ms
+    finally:
+        ended.set()
+        thread.join()
 
 
 def _cpu_seconds(pid: int) -> float:

@@ -4,11 +4,12 @@ import contextlib
 import os
 import shlex
 import shutil
+import statistics
 import time
 from collections.abc import Mapping, Sequence
 from functools import partial
 
-from harness import cgroup, client_output, partita
+from harness import cgroup, client_output, machine, partita
 from harness.cgroup import Entrance
 from harness.comparison import Comparison
 from harness.measure import Measure
@@ -135,15 +136,17 @@ def measure_updates(bench: Bench) -> None:
         server.sql(f"{events.TABLE}; {events.INDEXES}")
         load([server], partial(Server.sql, script=copy), await_splits)
         header = ["seconds", "1/s", "CPU (µs)", "written (kB)", "memory (MB)", "disk (MB)"]
-        with bench.table(caption, *header) as table:
+        with bench.table(caption, *header, "fixed loop (ms)") as table:
             for number in range(1, bench.rounds + 1):
                 cpu, written = server.cpu_seconds(), server.written_megabytes()
-                work = clients.run(server, bench.seconds)
+                with machine.timed_loops() as loops_ms:
+                    work = clients.run(server, bench.seconds)
                 cpu_each = 1e6 * (server.cpu_seconds() - cpu) / work.count
                 written_each = 1024 * (server.written_megabytes() - written) / work.count
                 sizes = server.resident_megabytes(), server.disk_megabytes(without=LOG_FOLDERS)
                 elapsed = f"{number * bench.seconds:.0f}"
-                table.add(elapsed, work.rate, cpu_each, written_each, *sizes)
+                loop_ms = statistics.mean(loops_ms)
+                table.add(elapsed, work.rate, cpu_each, written_each, *sizes, loop_ms)
 
 
 def measure_nodes(bench: Bench) -> None:
