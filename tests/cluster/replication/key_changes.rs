@@ -8,8 +8,8 @@ use tests::process::PROCESS_LIMIT;
 use tests::wait;
 
 use super::load::under_load;
-use super::moves::{BANK, bank, check_bank, transfer};
-use super::{await_rows, directory, refusal, run};
+use super::moves::{BANK, bank, check_bank, split, transfer};
+use super::{SOON, await_rows, directory, refusal, run};
 
 /// Asserts that each index equals its table.
 #[track_caller]
@@ -225,6 +225,31 @@ fn a_missing_and_a_surplus_entry_are_found_and_repaired() {
     assert_eq!(run(&mut client, damaged), "0");
     assert_eq!(run(&mut client, "SELECT id FROM cars WHERE color = 'blue'"), "7");
     check_indexes(&mut client);
+}
+
+/// The middle partition changes many times while the check reads the first.
+#[test]
+fn the_background_check_gets_past_a_partition_that_keeps_changing() {
+    let (directory, fault) = (directory(), [("PARTITA_FAIL_POINT", "index.entry_lost")]);
+    let server = Partita::start_with(directory.path(), &[], &fault).unwrap();
+    let mut client = Client::connect(server.address()).unwrap();
+    for statement in [
+        "CREATE TABLE cars (id int PRIMARY KEY, color text) PARTITION BY RANGE (id) \
+         SPLIT AT VALUES ((5000), (5500))",
+        "CREATE INDEX ON cars (color) WITH (scope = global, maintenance = sync)",
+        "INSERT INTO cars SELECT g, 'red' FROM generate_series(1, 6000) g",
+        "UPDATE cars SET color = 'blue' WHERE id = 6000",
+        "ALTER SYSTEM SET partita.verify_interval = '1s'",
+    ] {
+        run(&mut client, statement);
+    }
+    let damaged = "SELECT count(*) FROM partita.health WHERE kind = 'damaged_index'";
+    let found = wait::until(SOON, || {
+        let merge = split(&mut client, "cars", 1);
+        run(&mut client, &merge);
+        (run(&mut client, damaged) == "1").then_some(())
+    });
+    found.unwrap();
 }
 
 #[test]

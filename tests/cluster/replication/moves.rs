@@ -106,7 +106,7 @@ fn move_on(client: &mut Client, relation: &str, index: usize) {
 }
 
 /// Splits a partition; returns the statement that merges it again.
-fn split(client: &mut Client, relation: &str, index: usize) -> String {
+pub(super) fn split(client: &mut Client, relation: &str, index: usize) -> String {
     let (id, _) = partition(client, relation, index);
     run(client, &format!("SELECT partita.split_partition({id})"));
     let right = run(

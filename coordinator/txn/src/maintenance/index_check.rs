@@ -1,20 +1,24 @@
 //! Compares indexes with their tables. The groups do the work, a piece at a time, and the catalog
 //! keeps the result for `partita.health`.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use batch::access::paths::partition_ref;
 use batch::inverted::is_inverted;
+use bytes::Bytes;
 use catalog::objects::{Damage, Index, IndexState};
 use catalog::state::CatalogState;
 use catalog::state::changes::Change;
 use common::error::Report;
-use common::ids::Oid;
+use common::ids::{Oid, RelationId};
 use common::sqlstate::SqlState;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, select};
+use rand::seq::SliceRandom;
 use rpc::beat::beat;
 use rpc::maintenance_api::{IndexFault, MaintenanceReply, MaintenanceRequest, VerifyRequest};
+use rpc::worker_api::PartitionRef;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -25,7 +29,7 @@ use crate::transaction::is_stale;
 
 /// Faults that are listed; all are counted.
 const FAULTS_MAX: usize = 1_000;
-/// How often a check begins again because partitions have moved.
+/// A check ends after so many attempts that have not led further.
 const ATTEMPTS_MAX: u32 = 10;
 /// How long an asynchronous index may take to reach a snapshot.
 const FRESH_WAIT_MS: u32 = 30_000;
@@ -41,7 +45,7 @@ const BACKGROUND_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The first background check begins no later than this after the start, so that restarts do not
 /// prevent it.
 const FIRST_CHECK: Duration = Duration::from_secs(3_600);
-/// Between looks at whether one is due.
+/// Between looks at whether one is due, and between its attempts.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 /// How a check reads.
@@ -49,7 +53,8 @@ const LOOK_PAUSE: Duration = Duration::from_secs(1);
 pub enum Pace {
     /// At one snapshot, as fast as it can.
     AtOnce,
-    /// Slowly, each piece at a snapshot of its own, so that it keeps no old versions.
+    /// Slowly, each piece at a snapshot of its own, so that it keeps no old versions. After an
+    /// error it goes on where it was.
     Background,
 }
 
@@ -62,34 +67,92 @@ pub struct Findings {
     surplus: u64,
 }
 
+impl Findings {
+    fn add(&mut self, faults: Vec<IndexFault>) {
+        for fault in faults {
+            *(if fault.is_surplus { &mut self.surplus } else { &mut self.missing }) += 1;
+            self.faults.extend((self.faults.len() < FAULTS_MAX).then_some(fault));
+        }
+    }
+}
+
+/// How far a check has come. It reads the partitions of the table, and then those of the index.
+#[derive(Debug, Default)]
+struct Progress {
+    /// The [`storages`] and the known damage at the beginning of a background check.
+    storages: Option<(RelationId, RelationId)>,
+    known: Option<Damage>,
+    findings: Findings,
+    is_reported: bool,
+    reads_entries: bool,
+    /// The partitions below this key are finished.
+    finished: Bytes,
+    /// The partition that is begun, and its next key.
+    begun: Option<(PartitionRef, Bytes)>,
+    /// How often that partition has changed and was begun again. Its faults then count again.
+    rereads: u32,
+    /// The attempts that have failed without leading further.
+    failures: u32,
+}
+
+/// The storages of an index and of its table, which REINDEX, TRUNCATE and rewrites replace.
+fn storages(state: &CatalogState, oid: Oid) -> Option<(RelationId, RelationId)> {
+    let index = state.index(oid)?;
+    Some((index.storage, state.table(index.table)?.storage))
+}
+
 impl Coordinator {
     /// Checks an index and notes the result. One without entries has no faults.
     pub async fn check_index(&self, oid: Oid, pace: Pace) -> Result<Findings, Report> {
-        let mut attempts = 1..ATTEMPTS_MAX;
-        loop {
-            self.catch_up().await?;
-            let state = self.state();
-            let gone = || {
-                Report::new(
-                    SqlState::UNDEFINED_OBJECT,
-                    format!("index with OID {oid} does not exist, or is not committed"),
-                )
-            };
-            let index = state.index(oid).ok_or_else(gone)?;
-            if index.state != IndexState::Ready {
-                return Err(Report::new(
-                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                    format!("index \"{}\" is being built", index.name),
-                ));
-            }
-            match self.compare(&state, &index, pace).await {
-                Ok(findings) => {
-                    return self.record_result(&index, &findings).await.map(|()| findings);
+        let (storages_now, known) = (|| storages(&self.state(), oid), self.known_damage(oid));
+        let mut progress = Progress { storages: storages_now(), known, ..Progress::default() };
+        while let Err(error) = self.attempt_check(oid, pace, &mut progress).await {
+            progress.failures += 1;
+            match pace {
+                _ if progress.failures >= ATTEMPTS_MAX => return Err(error),
+                Pace::Background
+                    if storages_now().is_some_and(|it| Some(it) == progress.storages) =>
+                {
+                    tokio::time::sleep(LOOK_PAUSE).await;
                 }
-                Err(error) if is_stale(&error) && attempts.next().is_some() => {}
-                Err(error) => return Err(error),
+                Pace::AtOnce if is_stale(&error) => {
+                    progress = Progress { failures: progress.failures, ..Progress::default() };
+                }
+                _ => return Err(error),
             }
         }
+        Ok(progress.findings)
+    }
+
+    fn known_damage(&self, oid: Oid) -> Option<Damage> {
+        self.state().index(oid)?.known_damage()
+    }
+
+    async fn attempt_check(
+        &self,
+        oid: Oid,
+        pace: Pace,
+        progress: &mut Progress,
+    ) -> Result<(), Report> {
+        self.catch_up().await?;
+        let state = self.state();
+        let index = state.index(oid).ok_or_else(|| {
+            let message = format!("index with OID {oid} does not exist, or is not committed");
+            Report::new(SqlState::UNDEFINED_OBJECT, message)
+        })?;
+        let is_replaced = pace == Pace::Background && storages(&state, oid) != progress.storages;
+        if is_replaced || index.state != IndexState::Ready {
+            let what = if is_replaced { "was rebuilt" } else { "is being built" };
+            let message = format!("index \"{}\" {what}", index.name);
+            return Err(Report::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+        }
+        self.compare(&state, &index, pace, progress).await?;
+        // Another check may have found new damage in a part that the background check had passed.
+        let is_overtaken = pace == Pace::Background && self.known_damage(oid) != progress.known;
+        if is_overtaken && progress.findings.faults.is_empty() {
+            return Ok(());
+        }
+        self.record_result(&index, &progress.findings).await
     }
 
     async fn compare(
@@ -97,53 +160,65 @@ impl Coordinator {
         state: &CatalogState,
         index: &Index,
         pace: Pace,
-    ) -> Result<Findings, Report> {
-        let mut findings = Findings::default();
+        progress: &mut Progress,
+    ) -> Result<(), Report> {
         let Some(table) =
             state.table(index.table).filter(|_| index.is_searchable() || is_inverted(index))
         else {
-            return Ok(findings);
+            return Ok(());
         };
         let of_table = state
-            .partition_map(table.storage)
+            .routes(table.storage)
             .ok_or_else(|| Report::internal("a table has no partition map"))?;
-        let of_index = state.partition_map(index.storage).unwrap_or_else(|| Arc::clone(&of_table));
+        let of_index = state.routes(index.storage).unwrap_or(of_table);
         let mut snapshot = self.snapshot_with(state, index).await?;
-        let sides = of_table.partitions.iter().map(|partition| (partition, false));
-        for (partition, reads_entries) in
-            sides.chain(of_index.partitions.iter().map(|partition| (partition, true)))
-        {
-            let (leader, partition, mut from) =
-                (self.leader(partition.group)?, partition_ref(partition), None);
-            loop {
-                let request = VerifyRequest {
-                    version: state.version(),
-                    at: snapshot.at(),
-                    index: index.oid,
-                    reads_entries,
-                    partition,
-                    from,
-                };
-                let began = Instant::now();
-                let MaintenanceReply::Verified { faults, bytes, next } =
-                    leader.maintenance(MaintenanceRequest::Verify(request)).await?
-                else {
-                    return Err(Report::internal("not an answer to the check of an index"));
-                };
-                *(if reads_entries { &mut findings.surplus } else { &mut findings.missing }) +=
-                    faults.len() as u64;
-                findings.faults.extend(faults.into_iter().take(FAULTS_MAX - findings.faults.len()));
-                if pace == Pace::Background {
-                    tokio::time::sleep(background_pause(bytes, began.elapsed())).await;
-                    snapshot = self.snapshot_with(state, index).await?;
-                }
-                from = next;
-                if from.is_none() {
-                    break;
+        loop {
+            let reads_entries = progress.reads_entries;
+            let (map, bounds) = if reads_entries { of_index } else { of_table };
+            let position = bounds.route(&progress.finished);
+            let leader = self.leader(map.partitions[position].group)?;
+            let partition = partition_ref(&map.partitions[position]);
+            if progress.begun.take_if(|(begun, _)| *begun != partition).is_some() {
+                progress.rereads += 1;
+            }
+            let request = VerifyRequest {
+                version: state.version(),
+                at: snapshot.at(),
+                index: index.oid,
+                reads_entries,
+                partition,
+                from: progress.begun.clone().map(|(_, key)| key),
+            };
+            let began = Instant::now();
+            let MaintenanceReply::Verified { faults, bytes, next } =
+                leader.maintenance(MaintenanceRequest::Verify(request)).await?
+            else {
+                return Err(Report::internal("not an answer to the check of an index"));
+            };
+            let pause = background_pause(bytes, began.elapsed());
+            progress.findings.add(faults);
+            progress.begun = next.map(|key| (partition, key));
+            if progress.begun.is_none() {
+                progress.rereads = 0;
+                match bounds.range(position).hi {
+                    Some(hi) => progress.finished = hi,
+                    None if reads_entries => return Ok(()),
+                    None => (progress.reads_entries, progress.finished) = (true, Bytes::new()),
                 }
             }
+            if pace == Pace::Background {
+                drop(snapshot);
+                // The check of a large index takes days, so its first fault is reported at once.
+                let is_news = progress.known.is_none() && !progress.is_reported;
+                if is_news && !progress.findings.faults.is_empty() {
+                    self.record_result(index, &progress.findings).await?;
+                    progress.is_reported = true;
+                }
+                progress.failures = progress.rereads;
+                tokio::time::sleep(pause).await;
+                snapshot = self.snapshot_with(state, index).await?;
+            }
         }
-        Ok(findings)
     }
 
     /// A new snapshot, once the index has all its commits.
@@ -223,40 +298,56 @@ pub fn check_indexes(
     stop: CancellationToken,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
+        let interval_ms = || coordinator.cache.current().cluster_settings().verify_interval_ms;
+        let is_wanted = || interval_ms() > 0 && coordinator.is_caretaker();
         let (mut since, mut longest) = (Instant::now(), FIRST_CHECK);
         while stop.run_until_cancelled(beat(LOOK_PAUSE)).await.is_some() {
-            let interval = Duration::from_millis(
-                coordinator.cache.current().cluster_settings().verify_interval_ms,
-            );
-            if interval.is_zero()
-                || since.elapsed() < interval.min(longest)
-                || !coordinator.is_caretaker()
-            {
+            if since.elapsed() < Duration::from_millis(interval_ms()).min(longest) || !is_wanted() {
                 continue;
             }
-            let state = coordinator.state();
-            let is_checked = |index: &&Arc<Index>| {
-                state.table(index.table).is_some_and(|table| !table.is_mirror())
-            };
-            let indexes: Vec<Oid> =
-                state.indexes().filter(is_checked).map(|index| index.oid).collect();
-            drop(state);
-            for index in indexes {
-                match stop
-                    .run_until_cancelled(coordinator.check_index(index, Pace::Background))
-                    .await
-                {
-                    Some(Ok(findings)) if !findings.faults.is_empty() => {
-                        tracing::error!(%index, "an index differs from its table")
-                    }
-                    Some(Err(error)) => {
-                        tracing::info!(%index, %error, "an index could not be checked")
-                    }
-                    Some(Ok(_)) => {}
-                    None => return,
+            let unwanted = pin!(async {
+                while is_wanted() {
+                    beat(LOOK_PAUSE).await;
                 }
-            }
-            (since, longest) = (Instant::now(), Duration::MAX);
+            });
+            let round = pin!(check_each(&coordinator));
+            longest = match stop.run_until_cancelled(select(round, unwanted)).await {
+                Some(Either::Left(_)) => Duration::MAX,
+                Some(Either::Right(_)) | None => FIRST_CHECK,
+            };
+            since = Instant::now();
         }
     })
+}
+
+/// Checks the indexes in a random order, so that restarts do not always leave out the same ones.
+async fn check_each(coordinator: &Coordinator) {
+    let state = coordinator.state();
+    let is_checked = |index: &&Arc<Index>| {
+        index.state == IndexState::Ready
+            && state.table(index.table).is_some_and(|table| !table.is_mirror())
+    };
+    let mut indexes: Vec<Oid> = state.indexes().filter(is_checked).map(|index| index.oid).collect();
+    drop(state);
+    indexes.shuffle(&mut rand::rng());
+    for index in indexes {
+        match coordinator.check_index(index, Pace::Background).await {
+            Ok(findings) if findings.faults.is_empty() => {}
+            Ok(_) => tracing::error!(%index, "an index differs from its table"),
+            Err(error) => tracing::info!(%index, %error, "an index could not be checked"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_background_check_pauses_for_its_bytes_and_for_its_time() {
+        let pause_ms = |bytes, ms| background_pause(bytes, Duration::from_millis(ms)).as_millis();
+        assert_eq!(pause_ms(1_000_000, 1), 500);
+        assert_eq!(pause_ms(1_000_000, 100), 1_900);
+        assert_eq!((pause_ms(0, 0), pause_ms(0, 3_600_000)), (20, 60_000));
+    }
 }
