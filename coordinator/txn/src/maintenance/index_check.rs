@@ -155,6 +155,9 @@ impl Coordinator {
         self.record_result(&index, &progress.findings).await
     }
 
+    /// Reads the pieces from `progress` on. It finds each partition by key, so a later attempt can
+    /// go on in a state with other partitions. After each piece it notes the faults and the place.
+    /// The background check then pauses, and takes a new snapshot.
     async fn compare(
         &self,
         state: &CatalogState,
@@ -214,6 +217,8 @@ impl Coordinator {
                     self.record_result(index, &progress.findings).await?;
                     progress.is_reported = true;
                 }
+                // A piece makes up for earlier failures, but not for those that lost a partition's
+                // place. Otherwise one that keeps changing would be read for ever.
                 progress.failures = progress.rereads;
                 tokio::time::sleep(pause).await;
                 snapshot = self.snapshot_with(state, index).await?;
